@@ -1,6 +1,7 @@
 """Real launchers of `tributary run --machines LIST`, each with its own loopback address."""
 
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -86,9 +87,12 @@ class Launcher:
 class Machines(Launch):
     program = [PROGRAMS["TRIBUTARY_PS"]]
     side_by_side = True  # run.py gives each test a process.
+    arguments = ()  # of the script
 
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
+        self.disks = {}  # the folder of each place whose first machine has gone
+        self.spare_numbers = itertools.count(100)
         self.new_hosts(count)
         plain = {"chunk": 256}
         settings = {**plain, "checkpoint": {"every": 10}, **settings}
@@ -101,8 +105,26 @@ class Machines(Launch):
         network = f"127.{draw(1, 255)}.{draw(256)}"
         self.hosts = [f"{network}.{i + 1}" for i in range(count)]
 
+    def disk(self, i):
+        return self.disks.get(i, f"m{i}")
+
+    def replace(self, i):
+        """Gives a place to a machine with a new address, which has only the keys unless the folder is shared."""
+        keys, number = self.folder(i) / "keys", next(self.spare_numbers)
+        self.hosts[i] = f"{self.hosts[i].rsplit('.', 1)[0]}.{number}"
+        self.disks[i] = f"m{number}"
+        if not self.shared:
+            shutil.copytree(keys, self.folder(i) / "keys")
+
+    def strike(self, i):
+        """Strikes a machine from the list, so that the later ones move up, and appends a new one."""
+        self.replace(i)
+        order = [place for place in range(len(self.hosts)) if place != i] + [i]
+        self.disks = dict(enumerate(map(self.disk, order)))
+        self.hosts = [self.hosts[place] for place in order]
+
     def home(self, i):
-        path = self.dir / ("shared" if self.shared else f"m{i}")
+        path = self.dir / ("shared" if self.shared else self.disk(i))
         path.mkdir(exist_ok=True)
         return path
 
@@ -127,7 +149,7 @@ class Machines(Launch):
                 return port
 
     def _start(self, i, home, *flags):
-        command = [*self.program, "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
+        command = [*self.program, "run", "--python", sys.executable, *flags, str(self.dir / "fit.py"), *self.arguments]
         log = self.dir / f"launch-{len(self.all)}-machine-{i}.log"
         launcher = self.latest[i] = Launcher(command, home, {**self.env, "MACHINE": str(i)}, log)
         self.all.append(launcher)
@@ -190,6 +212,11 @@ class Machines(Launch):
     def wait_for_shards(self, i, places):
         want = {f"ps-{place + 1}" for place in places}
         self.wait_for_status(i, f"shards on {want}", lambda s: {x["node"] for x in s["shards"] or ()} == want)
+
+    def wait_for_health(self):
+        """Waits until all machines have shards, and the run could survive the next loss."""
+        self.wait_for_shards(0, range(len(self.hosts)))
+        self.wait_for_status(0, "copies", lambda s: all(len(x.get("holders", ())) > 1 for x in s["shards"]))
 
     def reach(self, step, checkpoint=10, on=0):
         """Lets the job train up to a step, and waits until it has recorded the checkpoint."""

@@ -130,6 +130,7 @@ class Signals(Machines):
         self.ends([b, c], TERMINATED)
         self.ends([d], 0)
         self.says(d, "stopped at step 17")
+        self.says(d, r"the job is unfinished, .* --until-finished\n\Z")
         self.forget_steps()
         self.completes(self.launch_all(), ranks=4)
         self.assertEqual(min(self.pulled()), 17)

@@ -1,4 +1,4 @@
-"""Drawn sequences of losses, signals and returns of machines. Each must end with the undisturbed model."""
+"""Drawn sequences of losses, signals, returns and replacements. Each must end with the undisturbed model."""
 
 import random
 import signal
@@ -18,12 +18,15 @@ class Drawn(Machines):
         replicas = draw.choice([1, 1, 2])
         self.prepare(count, shared=draw.random() < 0.5, steps=STRIDE * EVENTS + 5, pace=0.05, replicas=replicas)
         self.away = set(range(count))
+        events = [self.one_dies, self.one_leaves, self.all_leave, self.all_die]
+        events += [self.one_is_replaced, self.replaced_one_wakes_up, self.list_moves_up, self.two_die]
+        random.Random(seed // 3).shuffle(events)  # Three seeds in a row draw every event.
         for turn in range(EVENTS):
             self.bring_back()
             self.gate(STRIDE * (turn + 1))
             step = STRIDE * turn + draw.randrange(2, 15)
             self.wait_for(f"step {step}", lambda: max(self.pulled(), default=0) >= step)
-            event = draw.choice([self.one_dies, self.one_dies, self.one_leaves, self.all_leave, self.all_die])
+            event = events[(seed * EVENTS + turn) % len(events)]
             event(draw.sample(range(len(self.hosts)), len(self.hosts)))
         if len(self.away) > 1 or draw.random() < 0.5:
             self.bring_back()
@@ -37,8 +40,7 @@ class Drawn(Machines):
         for i in self.away:
             self.says(self.latest[i], "is ready")
         self.away = set()
-        self.wait_for_shards(0, range(len(self.hosts)))
-        self.wait_for_status(0, "copies", lambda s: all(len(x.get("holders", ())) > 1 for x in s["shards"]))
+        self.wait_for_health()
 
     def one_dies(self, order):
         victim, *others = order
@@ -49,6 +51,33 @@ class Drawn(Machines):
         if not self.shared and self.draw.random() < 0.5:
             self.lose_disk(victim)
         self.away = {victim}
+
+    def one_is_replaced(self, order):
+        self.draw.choice([self.one_dies, self.one_leaves])(order)
+        self.replace(order[0])
+
+    def replaced_one_wakes_up(self, order):
+        place = order[0]
+        sleeper, host = self.latest[place], self.hosts[place]
+        sleeper.lose_power()
+        self.replace(place)
+        newcomer = self.launch(place, "-n", self.each)
+        self.says(newcomer, "waiting for the lock" if self.shared else "is ready")
+        sleeper.signal_all(signal.SIGCONT)
+        self.ends([newcomer if self.shared else sleeper], 1)
+        if self.shared:  # The sleeper has kept its locks, and so its place.
+            self.latest[place], self.hosts[place] = sleeper, host
+
+    def list_moves_up(self, order):
+        self.preempt([self.latest[i] for i in order])
+        self.strike(order[0])
+        self.away = set(order)
+
+    def two_die(self, order):
+        """One machine is replaced. The other returns with its disk, or is replaced too if the folder is shared."""
+        self.all_die(order[:2])
+        for i in order[: 2 if self.shared else 1]:
+            self.replace(i)
 
     def one_leaves(self, order):
         self.latest[order[0]].terminate()

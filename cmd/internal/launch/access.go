@@ -115,15 +115,17 @@ func credsPath(dir, name string) string { return filepath.Join(dir, name+".creds
 // useCreds records how to reach the brokers at urls with the files in dir. Local scripts get the operator's file,
 // because they create the jobs. Machines that join share one file with a worker's permissions.
 func (r *runCluster) useCreds(dir string, urls []string) {
-	flags := func(path string) string {
-		text := "--creds " + shell.Quote(path)
-		if file, err := credentials.Read(path); err != nil || !slices.Equal(file.Addresses, urls) { // an earlier run had another address
-			text += " --nats " + shell.Quote(strings.Join(urls, ","))
-		}
-		return text
-	}
 	r.access.Creds = credsPath(dir, keys.Operator)
 	r.secretFile = credsPath(dir, poolName)
-	r.flags = flags(r.access.Creds)
-	r.workerFlags = flags(r.secretFile)
+	r.flags = credsFlags(r.access.Creds, urls)
+	r.workerFlags = credsFlags(r.secretFile, urls)
+}
+
+// credsFlags returns the flags with which a command reaches the brokers at urls with the credentials file at path.
+func credsFlags(path string, urls []string) string {
+	text := "--creds " + shell.Quote(path)
+	if file, err := credentials.Read(path); err != nil || !slices.Equal(file.Addresses, urls) { // an earlier run had another address
+		text += " --nats " + shell.Quote(strings.Join(urls, ","))
+	}
+	return text
 }

@@ -101,7 +101,7 @@ func (l *launcher) needsBackup(b *export.BackupReader, own *job.Record, has ledg
 		return true, nil
 	}
 	l.out.say("the backup of job %q at step %d is not needed: the folder has step %d",
-		own.Name, b.Plan.Progress(b.Slowest), b.Plan.Progress(has.Step-has.Lag))
+		own.Name, b.Step(), b.Plan.Progress(has.Step-has.Lag))
 	return false, nil
 }
 
@@ -115,7 +115,7 @@ func (l *launcher) unpackBackup(b *export.BackupReader) error {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	l.backup.unpacked = true
-	l.out.say("read the backup of job %q at step %d", b.Record.Name, b.Plan.Progress(b.Slowest))
+	l.out.say("read the backup of job %q at step %d", b.Record.Name, b.Step())
 	return nil
 }
 

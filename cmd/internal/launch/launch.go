@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"tributary/cmd/internal/attach"
@@ -45,6 +46,8 @@ type Cmd struct {
 	Python       string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
 	EOF          bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
 	Script       []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
+
+	UntilFinished bool `help:"With a list of machines: if signals to other machines stop the job, wait for them and resume it."`
 
 	// StepTimeout is nil without the flag.
 	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
@@ -93,6 +96,8 @@ func (c *Cmd) complete() error {
 	case c.GPUs != nil && (len(c.GPUs) < c.Nproc || slices.Contains(c.GPUs, "")):
 		return fmt.Errorf("--gpus %s: want a GPU for each of the %d processes; name one twice to share it",
 			strings.Join(c.GPUs, ","), c.Nproc)
+	case c.UntilFinished && c.list == nil:
+		return errors.New("--until-finished waits for the other machines of a list, and this command has no list")
 	case c.Ranks < 0:
 		return fmt.Errorf("--ranks %d: want 1 or more", c.Ranks)
 	case c.Bundle < 0:
@@ -147,6 +152,7 @@ type launcher struct {
 	used string
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
 	watchesAll func() bool
+	reused     atomic.Pointer[string] // the name of a job that had finished with other arguments
 }
 
 // Run runs the scripts until all have ended. If Run started the cluster, a signal first stops its jobs at a checkpoint.
@@ -168,6 +174,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	}
 	l.watchesAll = func() bool { return !c.joins() }
 	l.sayRanks()
+	defer l.sayReused()
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)
 		if err != nil {

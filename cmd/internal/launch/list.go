@@ -4,115 +4,173 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
+	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"tributary/cluster"
-	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/rundir"
 )
 
-// listed is the launcher of one machine of --machines LIST. It meets the others (list_meet.go), starts its part of the
-// cluster (list_start.go), runs its scripts while it follows the run (list_follow.go), and ends (list_end.go).
+// listed is the launcher of one machine of --machines LIST, from a handshake to the end of its broker and server. It
+// does the duties that its [machines.Peers] agree on. It meets the others (list_meet.go), starts its part of the cluster
+// (list_start.go), runs its scripts while it follows the run (list_follow.go), and ends (list_end.go).
 type listed struct {
 	*launcher
-	machines.Machine
-	folder    machines.Folder
-	peers     *machines.Peers
+	*membership
 	plan      machines.Plan
 	late      bool // The others had started their scripts when this machine came.
 	node      atomic.Pointer[cluster.Node]
 	announcer *announcer
+	wholes    *wholeKeeper
 }
+
+// membership is what a launcher keeps when it returns to the handshake.
+type membership struct {
+	machines.Machine // with the list of --machines; see [listed.hosts]
+	folder           machines.Folder
+	locks            *machines.Locks
+	peers            *machines.Peers
+}
+
+// errReturn ends a launcher's parts, so that it can return to the handshake.
+var errReturn = errors.New("the launcher returns to the handshake")
 
 // runListed is [Cmd.Run] for a list of machines.
-func (l *launcher) runListed(ctx context.Context, command []string) (err error) {
-	c := l.cmd
-	l.cluster = &runCluster{}
-	m := &listed{launcher: l, Machine: machines.Machine{List: c.list, Port: cmp.Or(c.Port, machines.DefaultPort)}}
-	if m.Place, m.Listen, err = c.list.Find(machines.ThisMachine(ctx), c.Host); err != nil {
+func (l *launcher) runListed(ctx context.Context, command []string) error {
+	member, err := l.enlist(ctx)
+	if err != nil {
 		return err
+	}
+	defer member.peers.Close()
+	defer member.locks.Release() // The process exits next, so an error does not matter.
+	m := member.newListed(*l.cmd, l.out)
+	if err := m.connectToPeers(ctx); err != nil {
+		return err
+	}
+	for {
+		err := m.run(ctx, command)
+		switch {
+		case errors.Is(err, machines.ErrTooLate), errors.Is(err, machines.ErrOthersEnded):
+			l.out.say("%v", err)
+			m.sayUnfinished()
+			return nil
+		case !errors.Is(err, errReturn):
+			return err
+		case ctx.Err() != nil:
+			return cli.ErrStopped
+		}
+		if m, err = m.meetAgain(); err != nil {
+			return err
+		}
+	}
+}
+
+// enlist finds this machine's place, and takes its ports. It changes nothing in the folder.
+func (l *launcher) enlist(ctx context.Context) (_ *membership, err error) {
+	c := l.cmd
+	m := &membership{Machine: machines.Machine{List: c.list, Port: cmp.Or(c.Port, machines.DefaultPort)}}
+	if m.Place, m.Listen, err = c.list.Find(machines.ThisMachine(ctx), c.Host); err != nil {
+		return nil, err
+	}
+	if err := checkFolder(c.Dir); err != nil {
+		return nil, err
 	}
 	m.folder = machines.Folder{Dir: c.Dir, Place: m.Place}
-	notes, err := m.inspectFolder()
+	m.locks = m.folder.Locks()
+	notes, err := m.folder.Notes()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), Fresh: c.Fresh, Holds: m.folder.Holding(notes),
+	cfg := machines.Config{Machine: m.Machine, Release: cli.Release(), Job: c.Job, Notes: notes,
+		Wait: c.Wait, Limit: c.cutOffLimit(), UntilFinished: c.UntilFinished}
+	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), Fresh: c.Fresh, Locked: true,
 		From: c.From != "", HasBackup: c.From == "-" || rundir.Exists(c.From)}
-	if m.peers, err = machines.Listen(m.Machine, cli.Release(), c.Job, state, l.out.say); err != nil {
-		return err
-	}
-	defer m.peers.Close()
+	m.peers, err = machines.Listen(cfg, state, l.out.say)
+	return m, err
+}
+
+func (m *membership) newListed(c Cmd, out *console) *listed {
+	l := &launcher{cmd: &c, out: out, log: slog.New(slog.DiscardHandler), cluster: &runCluster{}}
 	l.watchesAll = func() bool { return m.peers.View().First(machines.State.Trains) == m.Place }
-	if err = m.meet(ctx, notes); errors.Is(err, errTooLate) {
-		l.out.say("%v", err)
-		return nil
-	} else if err != nil {
-		return err
-	}
-	m.announcer = newAnnouncer(m.Machine, l.out, m.plan, notes)
-	release, err := m.takePlace()
-	if err != nil {
-		return err
-	}
-	defer release()
-	return m.takePart(ctx, command)
+	return &listed{launcher: l, membership: m}
 }
 
-// inspectFolder returns the notes of earlier launches. It changes nothing.
-func (m *listed) inspectFolder() (map[int]machines.Note, error) {
-	if err := checkFolder(m.cmd.Dir); err != nil {
-		return nil, err
-	}
-	if rundir.Exists(m.folder.Launcher()) {
-		unlock, err := m.folder.Lock()
-		if err != nil {
-			return nil, err
-		}
-		defer unlock() // Nothing was written.
-	}
-	return m.folder.Notes()
-}
+// hosts returns the list with the current machine at each place.
+func (m *listed) hosts() machines.List { return m.peers.Status().Hosts }
 
-// takePlace locks this machine's part of the folder, makes it fit the plan, and opens the log.
-func (m *listed) takePlace() (release func(), err error) {
-	unlock, err := m.folder.Lock()
-	if err != nil {
-		return nil, err
+// run meets the other launchers, and takes part in the run until it ends or the machine leaves it.
+func (m *listed) run(ctx context.Context, command []string) error {
+	if err := m.meet(ctx); err != nil {
+		return err
 	}
-	if err := m.folder.Prepare(machines.Note{Plan: m.plan, Led: m.announcer.leaders()}, m.out.say); err != nil {
-		return nil, errors.Join(err, unlock())
+	if err := m.takePlace(); err != nil {
+		return err
 	}
 	m.cmd.place.Log = absolute(filepath.Join(m.folder.Launcher(), rundir.LogFile))
 	log, closeLog, err := cli.LogFile(m.cmd.place.Log)
 	if err != nil {
-		return nil, errors.Join(err, unlock())
+		return err
 	}
+	defer closeLog() // Nothing depends on the log.
 	m.log = log
-	return func() { _, _ = closeLog(), unlock() }, nil // The process exits next, so errors do not matter.
+	defer m.sayReused()
+	return m.takePart(ctx, command)
 }
 
-// takePart runs the machine's broker, server and scripts until the run ends or the machine leaves it.
+// takePlace locks this machine's part of the folder, and makes it fit the plan.
+func (m *listed) takePlace() error {
+	if err := m.locks.Take(); err != nil {
+		return err
+	}
+	notes, err := m.folder.Notes()
+	if err != nil {
+		return err
+	}
+	m.announcer = newAnnouncer(m.Place, m.out, m.plan, notes)
+	if err := m.folder.Prepare(m.note(""), m.out.say); err != nil {
+		return err
+	}
+	if slices.Contains(m.plan.Deletes, m.folder.Holding(notes).Plan.Run) && m.cmd.From == "" {
+		if err := os.RemoveAll(filepath.Join(m.cmd.Dir, export.WholeDir)); err != nil {
+			return err
+		}
+	}
+	v := m.peers.View()
+	if err := errors.Join(m.folder.InheritJobs(v), m.folder.OfferFiles(v)); err != nil {
+		m.warnNotOffered(err)
+	}
+	m.wholes = newWholeKeeper(m)
+	return nil
+}
+
+// takePart runs the machine's broker, server and scripts.
 func (m *listed) takePart(ctx context.Context, command []string) (err error) {
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))
 	m.parts = proc.NewSupervisor(life, m.log, 1)
 	defer func() {
 		kill()
-		err = errors.Join(err, m.parts.Wait(), m.cluster.close())
+		if b := m.cluster.broker; b != nil && errors.Is(err, machines.ErrReplaced) {
+			_ = b.Close() // Another broker has its name, so it must not wait for the scripts. The error comes again below.
+		}
+		failure := errors.Join(m.parts.Wait(), m.cluster.close())
+		if failure != nil && errors.Is(err, errReturn) {
+			err = nil
+		}
+		err = errors.Join(err, failure)
 	}()
-	m.parts.Run("announcer", false, m.followMachines)
-	if err := m.start(ctx); errors.Is(err, errOthersEnded) {
-		m.out.say("%v", err)
-		return nil
-	} else if err != nil && (ctx.Err() == nil || !m.peers.State().Stays()) {
+	if err := m.start(ctx); err != nil && (ctx.Err() == nil || !m.peers.State().Stays()) {
 		return err
 	}
 	m.parts.Run("jobs", false, m.followJobs)
+	m.parts.Run("whole checkpoints", false, m.wholes.run)
 	if m.cmd.Web {
 		p, err := m.servePage(life)
 		if err != nil {
@@ -123,24 +181,38 @@ func (m *listed) takePart(ctx context.Context, command []string) (err error) {
 	return m.train(ctx, command)
 }
 
-// lookEvery is how often a launcher looks at the states of the others.
-const lookEvery = 50 * time.Millisecond
+// retryEvery is how often a launcher checks a condition of which nothing notifies it.
+const retryEvery = 50 * time.Millisecond
 
-// await waits until the machines' states meet a condition, and reports whether they did before ctx ended.
-func (m *listed) await(ctx context.Context, meets func(machines.View) bool) bool {
-	for !meets(m.peers.View()) {
-		if !admin.Sleep(ctx, lookEvery) {
-			return false
+// await waits until the status meets a condition, or ctx ends. It returns the last status.
+func (m *listed) await(ctx context.Context, meets func(machines.Status) bool) machines.Status {
+	for {
+		s, changed := m.peers.Watch()
+		if meets(s) {
+			return s
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return s
 		}
 	}
-	return true
+}
+
+// awaitDuty waits until the launcher has something to do or ctx ends, and says what it waits for.
+func (m *listed) awaitDuty(ctx context.Context) machines.Status {
+	line := waitingLine{out: m.out}
+	return m.await(ctx, func(s machines.Status) bool {
+		line.show(s.Awaited)
+		return s.Duty != machines.Wait
+	})
 }
 
 // until returns a context that ends when check returns an error, which becomes its cause.
-func (m *listed) until(ctx context.Context, check func(machines.View) error) (context.Context, func()) {
+func (m *listed) until(ctx context.Context, check func(machines.Status) error) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	go m.await(ctx, func(v machines.View) bool { // It runs until the context ends.
-		if err := check(v); err != nil {
+	go m.await(ctx, func(s machines.Status) bool { // It runs until the context ends.
+		if err := check(s); err != nil {
 			cancel(err)
 		}
 		return false
@@ -148,5 +220,23 @@ func (m *listed) until(ctx context.Context, check func(machines.View) error) (co
 	return ctx, func() { cancel(nil) }
 }
 
-// spread returns the time within which the other launchers learn of a change of this one's state.
-func (m *listed) spread() time.Duration { return 4 * m.peers.Interval() }
+// while returns a context that ends when the launcher has another duty.
+func (m *listed) while(ctx context.Context, duty machines.Duty) (context.Context, func()) {
+	return m.until(ctx, func(s machines.Status) error {
+		if s.Duty != duty {
+			return context.Canceled
+		}
+		return nil
+	})
+}
+
+// abortOf returns an error if the launcher must end its parts at once.
+func abortOf(s machines.Status) error {
+	switch s.Duty {
+	case machines.Return:
+		return errReturn
+	case machines.Exit:
+		return cmp.Or(s.Cause, cli.ErrStopped)
+	}
+	return nil
+}

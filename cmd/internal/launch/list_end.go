@@ -18,16 +18,19 @@ import (
 
 var errNoMajority = errors.New("too few brokers are left for a checkpoint; the same command on all machines resumes from the latest one")
 
+var errLacksParts = errors.New("the job still waits for parts of its checkpoint, so it has no new steps to save")
+
+func lacksParts(s machines.State) bool { return s.LacksParts }
+
 // leave takes this machine out of the run after a signal. If the job cannot continue without it, the whole run stops.
-func (m *listed) leave(own *scripts) error {
+func (m *listed) leave(signalled context.Context, own *scripts) error {
 	m.peers.Enter(machines.Leaving)
-	time.Sleep(m.spread()) // A scheduler signals all machines at once.
-	why := m.whyStop(m.peers.View())
-	if why == nil {
+	s := m.awaitDuty(context.Background())
+	if s.Duty == machines.HandOver {
 		m.out.say("moving this machine's work to the others, which keep training; to stop the whole job, press Ctrl-C on all of them, "+
-			"or run: tributary stop %s %s", m.cmd.Job, m.cluster.flags)
+			"or run: tributary stop %s %s", m.cmd.Job, credsFlags(m.cluster.access.Creds, m.brokerURLs()))
 		err := m.handOver(own)
-		if why = m.whyStop(m.peers.View()); why == nil {
+		if s = m.peers.Status(); s.Duty == machines.HandOver {
 			if err == nil {
 				m.out.say("the others have taken over; the same command brings this machine back")
 			}
@@ -36,28 +39,24 @@ func (m *listed) leave(own *scripts) error {
 			return cmp.Or(err, cli.ErrStopped)
 		}
 	}
-	m.out.say("stopping the job at a checkpoint, because %v; a second Ctrl-C aborts", why)
-	m.peers.Update(func(s *machines.State) { s.Stops = true })
-	return cmp.Or(m.endTogether(own), cli.ErrStopped)
-}
-
-// whyStop returns the reason why this leaving machine has to stay for the end of the whole run, or nil.
-func (m *listed) whyStop(v machines.View) error {
-	if why := v.WhyStop(m.List, m.Place); why != "" {
-		return errors.New(why)
+	if err := abortOf(s); err != nil {
+		return err
 	}
-	return nil
+	if s.Cause != nil {
+		m.out.say("stopping the job at a checkpoint, because %v; a second Ctrl-C aborts", s.Cause)
+	}
+	return m.endTogether(signalled, own)
 }
 
 // handOver moves the machine's shards and ranks to the others. It returns early if the whole run has to stop.
 func (m *listed) handOver(own *scripts) error {
 	limited, cancel := context.WithTimeout(context.Background(), follow.Silence)
 	defer cancel()
-	ctx, done := m.until(limited, m.whyStop)
+	ctx, done := m.while(limited, machines.HandOver)
 	defer done()
 	m.parts.Dismiss()
 	err := m.node.Load().Leave(ctx)
-	for err != nil && admin.Sleep(ctx, lookEvery) { // Leave gives up while the server changes its broker.
+	for err != nil && admin.Sleep(ctx, retryEvery) { // Leave gives up while the server changes its broker.
 		err = m.node.Load().Leave(ctx)
 	}
 	if own.ended != nil {
@@ -67,13 +66,9 @@ func (m *listed) handOver(own *scripts) error {
 }
 
 // endTogether stops the jobs at a checkpoint, and keeps this machine's broker and server up until no other needs them.
-func (m *listed) endTogether(own *scripts) error {
-	ctx, done := m.until(context.Background(), func(v machines.View) error {
-		if !v.HasMajority(m.List) {
-			return errNoMajority
-		}
-		return nil
-	})
+// The context signalled ends when this launcher gets a signal.
+func (m *listed) endTogether(signalled context.Context, own *scripts) error {
+	ctx, done := m.until(context.Background(), whyNoCheckpoint)
 	defer done()
 	own.halt()
 	if own.ended != nil {
@@ -85,10 +80,48 @@ func (m *listed) endTogether(own *scripts) error {
 	if b := m.cluster.broker; b != nil {
 		m.awaitClients(func() bool { return b.ClientsNamed(guestName+" control") > 0 })
 	}
-	m.closeTogether()
+	if end != "" {
+		copying, done := m.until(signalled, whyNoCheckpoint)
+		m.wholes.keepLast(copying)
+		done()
+	}
+	if abort := abortOf(m.peers.Status()); abort != nil {
+		return abort
+	}
+	m.peers.Finish(end, failure != nil || err != nil && ctx.Err() == nil)
+	s := m.awaitDuty(context.Background())
 	m.remember(end)
+	if s.Duty == machines.Return {
+		return errReturn
+	}
 	m.sayLeaders()
-	return errors.Join(failure, err)
+	if err := errors.Join(failure, err, s.Cause); err != nil {
+		return err
+	}
+	if signalled.Err() != nil {
+		return cli.ErrStopped
+	}
+	m.sayUnfinished()
+	return nil
+}
+
+// whyNoCheckpoint returns an error if it is of no use to wait for a checkpoint.
+func whyNoCheckpoint(s machines.Status) error {
+	switch {
+	case !s.View.HasMajority(s.Hosts):
+		return errNoMajority
+	case s.View.Any(lacksParts):
+		return errLacksParts
+	}
+	return abortOf(s)
+}
+
+// sayUnfinished explains the status 0 of a launcher whose job was stopped by signals to other machines.
+func (m *listed) sayUnfinished() {
+	if s := m.peers.State(); s.Interrupted && s.End != machines.Finished {
+		m.out.say("the job is unfinished, although this launcher ends with status 0; " +
+			"to wait for the other machines and resume, start all with --until-finished")
+	}
 }
 
 // failure returns the error with which the scripts make this launcher end, or nil.
@@ -98,22 +131,12 @@ func (m *listed) failure(own *scripts) error {
 	switch {
 	case own.err != nil && !own.replaceable:
 		return own.err
-	case m.sharedError(v) != nil:
-		return m.sharedError(v)
-	case failed == nil || v.Any(func(s machines.State) bool { return s.Succeeded || s.Stops }):
+	case v.SharedError(m.Place) != nil:
+		return v.SharedError(m.Place)
+	case failed == nil || v.Any(func(s machines.State) bool { return s.Succeeded || s.Stops || s.Interrupted }):
 		return nil
 	}
-	return cmp.Or(own.err, fmt.Errorf("the script failed on %s, and no machine trains any more", m.List.Names(failed)))
-}
-
-// sharedError returns the error with which another launcher ends the whole run, or nil.
-func (m *listed) sharedError(v machines.View) error {
-	for place, s := range v {
-		if s.Error != "" && place != m.Place {
-			return fmt.Errorf("on %s: %s", m.List[place], s.Error)
-		}
-	}
-	return nil
+	return cmp.Or(own.err, fmt.Errorf("the script failed on %s, and no machine trains any more", m.hosts().Names(failed)))
 }
 
 // stopAll stops the jobs, prints how each has ended, and returns how the run has.
@@ -137,22 +160,15 @@ func (m *listed) stopAll(ctx context.Context) (machines.End, error) {
 	return machines.Finished, nil
 }
 
-// closeTogether waits until no other launcher needs this machine.
-func (m *listed) closeTogether() {
-	m.peers.Enter(machines.Closing)
-	line := waitingLine{out: m.out}
-	m.await(context.Background(), func(v machines.View) bool {
-		busy := v.Where(func(s machines.State) bool { return !s.In(machines.Absent, machines.Meeting, machines.Closing) })
-		line.show(m.List.Names(busy) + " to end")
-		return len(busy) == 0
-	})
-	time.Sleep(m.spread() / 2) // The others must learn this launcher's last state.
+// note returns what this machine remembers for its next start.
+func (m *listed) note(end machines.End) machines.Note {
+	return machines.Note{Plan: m.plan, End: end, Led: m.announcer.leaders(), Term: m.peers.State().Term, Replaced: m.List.Replaced(m.hosts())}
 }
 
 // remember writes the note for this machine's next start.
 func (m *listed) remember(end machines.End) {
 	m.announcer.update(m.peers)
-	if err := m.folder.Write(machines.Note{Plan: m.plan, End: end, Led: m.announcer.leaders()}); err != nil {
+	if err := m.folder.Write(m.note(end)); err != nil {
 		m.log.Warn("the machine's note is not updated", "err", err) // Only later messages depend on the change.
 	}
 }

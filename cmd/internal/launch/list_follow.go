@@ -1,35 +1,39 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/host"
 	"tributary/cmd/internal/machines"
+	"tributary/cmd/internal/rundir"
 	"tributary/job"
 	"tributary/watch"
 )
 
 // announcer prints one line for each event of a run, and remembers which machines have led.
 type announcer struct {
-	machine machines.Machine
-	out     *console
+	place int
+	out   *console
 
 	mu      sync.Mutex // guards the following fields
 	last    machines.View
 	printed map[string]bool // events of the jobs
 	led     []string
-	away    map[int]bool // the places that were empty while this machine took part
-	since   time.Time    // Earlier events belong to the start, of which other lines tell.
+	away    map[int]string // the last host of each place that was empty while this machine took part
+	since   time.Time      // Earlier events belong to the start, of which other lines tell.
 }
 
-func newAnnouncer(m machines.Machine, out *console, plan machines.Plan, notes map[int]machines.Note) *announcer {
-	n := &announcer{machine: m, out: out, printed: map[string]bool{}, away: map[int]bool{}}
-	if own := notes[m.Place]; own.Plan.Run == plan.Run {
+func newAnnouncer(place int, out *console, plan machines.Plan, notes map[int]machines.Note) *announcer {
+	n := &announcer{place: place, out: out, printed: map[string]bool{}, away: map[int]string{}}
+	if own := notes[place]; own.Plan.Run == plan.Run {
 		n.led = own.Led
 	}
 	return n
@@ -46,8 +50,9 @@ func (n *announcer) leaders() []string {
 func (n *announcer) update(peers *machines.Peers) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	v := peers.View()
-	own := v[n.machine.Place]
+	status := peers.Status()
+	v := status.View
+	own := v[n.place]
 	if own.Job == "" {
 		n.since = time.Now()
 	}
@@ -61,20 +66,19 @@ func (n *announcer) update(peers *machines.Peers) {
 			key := e.Time.UTC().String() + e.Text
 			if !n.printed[key] && own.Job != "" && e.Time.After(n.since) {
 				n.printed[key] = true
-				n.out.say("%s", n.withNames(e.Text))
+				n.out.say("%s", withNames(e.Text, status.Hosts))
 			}
 		}
-		if n.last != nil && place != n.machine.Place && own.In(machines.Training, machines.Serving) {
-			n.sayChange(place, n.last[place], s)
+		if n.last != nil && place != n.place && own.In(machines.Training, machines.Serving) && status.Duty != machines.Exit {
+			n.sayChange(place, status.Hosts[place], n.last[place], s)
 		}
 	}
 	n.last = v
 }
 
-func (n *announcer) sayChange(place int, was, is machines.State) {
-	name := n.machine.List[place]
-	if is.In(machines.Absent, machines.Meeting) {
-		n.away[place] = true
+func (n *announcer) sayChange(place int, name string, was, is machines.State) {
+	if n.away[place] == "" && (is.In(machines.Absent, machines.Meeting) || is.Started != was.Started) {
+		n.away[place] = cmp.Or(was.Host, name)
 	}
 	switch {
 	case is.Stops && !was.Stops:
@@ -83,33 +87,51 @@ func (n *announcer) sayChange(place int, was, is machines.State) {
 		n.out.say("%s has left", name)
 	case is.Phase == machines.Absent && was.Stays():
 		n.out.say("%s does not answer; the same command there brings it back", name)
-	case is.Stays() && n.away[place]:
+	case is.Stays() && n.away[place] == name:
 		delete(n.away, place)
 		n.out.say("%s has joined", name)
+	case is.Stays() && n.away[place] != "":
+		n.out.say("%s has joined in place of %s", name, n.away[place])
+		delete(n.away, place)
 	case is.Failed && !was.Failed:
 		n.out.say("the script has failed on %s", name)
 	}
 }
 
-var serverName = regexp.MustCompile(`\bps-[0-9]+\b`)
+// withServer matches a word or a path that contains the name of a server.
+var withServer = regexp.MustCompile(`[\w./-]*\bps-[0-9]+[\w/-]*`)
 
-// withNames adds the name of its machine to each server in text.
-func (n *announcer) withNames(text string) string {
-	return serverName.ReplaceAllStringFunc(text, func(server string) string {
-		number, _ := strconv.Atoi(server[len("ps-"):])
-		if number < 1 || number > len(n.machine.List) {
-			return server
+// withNames adds the name of its machine to each server in text. It leaves paths as they are.
+func withNames(text string, hosts machines.List) string {
+	return withServer.ReplaceAllStringFunc(text, func(word string) string {
+		number, err := strconv.Atoi(strings.TrimPrefix(word, "ps-"))
+		if err != nil || number < 1 || number > len(hosts) {
+			return word
 		}
-		return server + " on " + n.machine.List[number-1]
+		return word + " on " + hosts[number-1]
 	})
 }
 
-// followMachines prints the events of the machines until ctx ends.
+// followMachines prints the events of the machines, and records their hosts when those change, until ctx ends.
 func (m *listed) followMachines(ctx context.Context) error {
-	for admin.Sleep(ctx, 2*lookEvery) {
+	recorded := m.List
+	m.await(ctx, func(s machines.Status) bool {
 		m.announcer.update(m.peers)
-	}
+		if s.Duty == machines.Work && !slices.Equal(s.Hosts, recorded) {
+			recorded = s.Hosts
+			m.recordHosts()
+		}
+		return false
+	})
 	return nil
+}
+
+// recordHosts lets commands, scripts and this machine's next launcher find the machines that have replaced others.
+func (m *listed) recordHosts() {
+	if err := rundir.WriteBrokers(m.cmd.Dir, strings.Join(m.brokerURLs(), ",")); err != nil {
+		m.out.say("warning: the brokers' new addresses are not recorded: %v", err)
+	}
+	m.remember("")
 }
 
 const (
@@ -125,21 +147,60 @@ func (m *listed) followJobs(ctx context.Context) error {
 	marks := map[string]watch.Mark{}
 	waits := map[string]string{}
 	for admin.Sleep(ctx, time.Second) {
-		if v := m.peers.View(); v.First(machines.State.Stays) != m.Place || v.Any(machines.State.Ends) {
+		status := m.peers.Status()
+		if status.Duty != machines.Work || status.View.Any(machines.State.Ends) {
 			continue
 		}
+		if status.View.First(machines.State.Stays) != m.Place {
+			m.shareLack(false)
+			continue
+		}
+		lacks := false
 		turn, cancel := context.WithTimeout(ctx, 3*time.Second)
 		recs, _ := admin.Jobs(turn, m.cluster.auth) // After any error, the next turn tries again.
 		for _, rec := range recs {
 			marks[rec.Name] = m.shareHistory(turn, rec, marks[rec.Name])
 			if s, err := admin.StatusOf(turn, m.cluster.link.NATS(), rec); err == nil {
 				waits[rec.Name] = m.shareWait(&s, waits[rec.Name])
+				lacks = lacks || waitsForParts(&s)
 				m.rebalance(turn, rec, &s)
 			}
 		}
 		cancel()
+		m.shareLack(lacks)
 	}
 	return nil
+}
+
+// waitsForParts reports whether the job cannot load its checkpoint, because no server has some part of it.
+func waitsForParts(s *watch.Status) bool {
+	return s.WaitingFor != nil && strings.Contains(s.WaitingFor.Text, host.ErrNowhere.Error())
+}
+
+func (m *listed) shareLack(lacks bool) {
+	if m.peers.State().LacksParts != lacks {
+		m.peers.Update(func(s *machines.State) { s.LacksParts = lacks })
+	}
+}
+
+// offerFiles gives the server the files of other places in its run's folder whenever a job lacks some, until ctx ends.
+func (m *listed) offerFiles(ctx context.Context) error {
+	for warned := false; admin.Sleep(ctx, time.Second); {
+		v := m.peers.View()
+		if !v.Any(lacksParts) {
+			continue
+		}
+		if err := m.folder.OfferFiles(v); err != nil && !warned {
+			warned = true
+			m.warnNotOffered(err)
+		}
+	}
+	return nil
+}
+
+func (m *listed) warnNotOffered(err error) {
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	m.out.say("warning: this machine's server cannot offer the checkpoint files of other machines in its folder: %s", first)
 }
 
 // shareHistory shares a job's rollbacks and failovers since the mark, and returns the next mark.
@@ -162,10 +223,14 @@ func (m *listed) shareWait(s *watch.Status, shared string) string {
 	if w == nil || w.Seconds < longWait || w.Progressing() || w.Kind != watch.ForServer && w.Kind != watch.ForCheckpoint {
 		return ""
 	}
-	if w.Text != shared {
-		m.shareEvent(watch.Event{Time: time.Now(), Text: "the job waits for " + w.Text})
+	text := "the job waits for " + w.Text
+	if waitsForParts(s) {
+		text += m.wholeAdvice(s.Job)
 	}
-	return w.Text
+	if text != shared {
+		m.shareEvent(watch.Event{Time: time.Now(), Text: text})
+	}
+	return text
 }
 
 func (m *listed) shareEvent(e watch.Event) {

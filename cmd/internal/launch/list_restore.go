@@ -7,8 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/restore"
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/machines"
@@ -45,6 +47,13 @@ func (m *listed) restoreJobs(ctx context.Context) error {
 	defer cancel()
 	all, err := m.planRestore(ctx)
 	for _, r := range all {
+		whole, _ := m.peers.View().LatestWhole(r.Job.Name)
+		if r.Err == nil && r.Step == 0 && whole.Step > 0 {
+			r.Err = fmt.Errorf("%w after step 0", restore.ErrIncomplete)
+		}
+		if errors.Is(r.Err, restore.ErrIncomplete) {
+			r.Err = fmt.Errorf("%w%s", r.Err, m.wholeAdvice(r.Job.Name))
+		}
 		if r.Err == nil {
 			r.Err = r.Do(ctx, m.cluster.auth)
 		}
@@ -59,7 +68,7 @@ func (m *listed) restoreJobs(ctx context.Context) error {
 func (m *listed) planRestore(ctx context.Context) ([]admin.Restoration, error) {
 	for {
 		servers := m.servers()
-		attempt, done := m.until(ctx, func(machines.View) error {
+		attempt, done := m.until(ctx, func(machines.Status) error {
 			if !slices.Equal(servers, m.servers()) {
 				return errors.New("the machines have changed")
 			}
@@ -73,17 +82,67 @@ func (m *listed) planRestore(ctx context.Context) ([]admin.Restoration, error) {
 	}
 }
 
-// placeBackup replaces the job with the backup, in this machine's server, unless the job is at the same or a later step.
-func (m *listed) placeBackup(ctx context.Context, b *export.BackupReader) error {
+func findJob(jobs []storedJob, name string) *storedJob {
+	if i := slices.IndexFunc(jobs, func(j storedJob) bool { return j.rec.Name == name }); i >= 0 {
+		return &jobs[i]
+	}
+	return nil
+}
+
+// readableJob returns the job that a backup would replace, or nil. If the store's checkpoint would make the backup
+// needless but has lost parts, the job first goes back to the latest checkpoint that the servers have.
+func (m *listed) readableJob(ctx context.Context, b *export.BackupReader) (*storedJob, error) {
 	name := b.Record.Name
 	jobs, err := m.jobs(ctx)
+	j := findJob(jobs, name)
+	if j == nil || j.rec.SubmissionID() != b.Record.SubmissionID() || b.NewerThan(j.state.Progress()) {
+		return j, err
+	}
+	if readable, err := m.canRead(ctx, j); readable || err != nil {
+		return j, err
+	}
+	m.out.say("the checkpoint of job %q at step %d has lost parts", name, j.step)
+	if err := withdraw(ctx, m.cluster.auth, name); err != nil {
+		return nil, err
+	}
+	if err := m.restoreJobs(ctx); err != nil && !errors.Is(err, restore.ErrIncomplete) {
+		return nil, err
+	}
+	jobs, err = m.jobs(ctx)
+	return findJob(jobs, name), err
+}
+
+// canRead reports whether the job's latest checkpoint can be read. It says no only if all machines are present.
+func (m *listed) canRead(ctx context.Context, j *storedJob) (bool, error) {
+	files, err := m.checkpointOf(j, 2*time.Second, func(string) {})
+	for line := (waitingLine{out: m.out}); err == nil; err = ctx.Err() {
+		s := m.peers.Status()
+		if files.Open(ctx, m.cluster.auth) == nil {
+			files.Close()
+			return true, nil
+		}
+		absent := s.View.Where(func(s machines.State) bool { return !s.Stays() })
+		if absent == nil {
+			return false, ctx.Err()
+		}
+		if s.Duty != machines.Work {
+			return false, errLacksParts
+		}
+		line.show(fmt.Sprintf("%s, which may have parts of the checkpoint at step %d: start the same command there, "+
+			"or replace or drop lost machines in the list", s.Hosts.Names(absent), j.step))
+	}
+	return false, err
+}
+
+// placeBackup replaces the job with the backup, in this machine's server, unless the servers can read a checkpoint of the
+// same or a later step.
+func (m *listed) placeBackup(ctx context.Context, b *export.BackupReader) error {
+	name := b.Record.Name
+	j, err := m.readableJob(ctx, b)
 	if err != nil {
 		return err
 	}
-	for _, j := range jobs {
-		if j.rec.Name != name {
-			continue
-		}
+	if j != nil {
 		if needed, err := m.needsBackup(b, j.rec, j.state.Progress()); !needed {
 			return err
 		}
@@ -100,5 +159,5 @@ func (m *listed) placeBackup(ctx context.Context, b *export.BackupReader) error 
 	if err := errors.Join(err, purgeErr); err != nil {
 		return err
 	}
-	return os.Rename(filepath.Join(m.cmd.Dir, unpackedDir), filepath.Join(m.folder.Server(), name))
+	return os.Rename(filepath.Join(m.cmd.Dir, unpackedDir), m.folder.Job(name))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -19,19 +20,9 @@ import (
 	"tributary/comm/keys"
 )
 
-var errOthersEnded = errors.New("this machine has come too late: the others are ending the run")
-
 // start starts the machine's broker and server, and returns when scripts may start.
 func (m *listed) start(ctx context.Context) error {
-	starting, done := m.until(ctx, func(v machines.View) error {
-		if err := m.sharedError(v); err != nil {
-			return err
-		}
-		if v.Any(machines.State.Ends) && v[m.Place].Phase == machines.Starting {
-			return errOthersEnded
-		}
-		return nil
-	})
+	starting, done := m.until(ctx, abortOf)
 	defer done()
 	err := m.startParts(starting)
 	if err == nil {
@@ -39,14 +30,14 @@ func (m *listed) start(ctx context.Context) error {
 		m.out.say("this machine is ready; any machine lists the jobs with: tributary jobs %s", m.cluster.flags)
 		err = m.awaitJobs(starting)
 	}
-	if err != nil && starting.Err() != nil {
+	if err != nil && starting.Err() != nil && m.peers.State().Error == "" {
 		return cmp.Or(ctx.Err(), context.Cause(starting))
 	}
 	return err
 }
 
 func (m *listed) brokerURLs() []string {
-	urls := m.BrokerAddresses(machines.BrokerPort)
+	urls := m.At(m.hosts()).BrokerAddresses(machines.BrokerPort)
 	for i := range urls {
 		urls[i] = "tls://" + urls[i]
 	}
@@ -58,7 +49,7 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	r := m.cluster
 	if m.Place == 0 && keys.Exists(m.keysFolder()) { // A new release may need further permissions.
 		if err := createKeys(m.keysFolder(), m.brokerURLs()); err != nil {
-			return err
+			m.log.Warn("the keys stay as they are", "err", err) // They have been read, and their folder may be read-only.
 		}
 	}
 	r.access.NATS = strings.Join(m.brokerURLs(), ",")
@@ -67,6 +58,10 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	if err := rundir.WriteBrokers(m.cmd.Dir, r.access.NATS); err != nil {
 		return err
 	}
+	m.cmd.place.NATS = r.access.NATS
+	m.cmd.place.BrokersFile = absolute(filepath.Join(m.cmd.Dir, rundir.BrokersFile))
+	m.parts.Run("machines", false, m.followMachines)
+	m.parts.Run("files", false, m.offerFiles)
 	m.peers.ReleasePorts()
 	if err := m.startOwnBroker(); err != nil {
 		return err
@@ -82,7 +77,7 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	}
 	line := waitingLine{out: m.out}
 	for r.broker != nil && r.broker.Ready() != nil { // Only then may another broker leave.
-		if line.show("this machine's broker to catch up with the others"); !admin.Sleep(ctx, 4*lookEvery) {
+		if line.show("this machine's broker to catch up with the others"); !admin.Sleep(ctx, 2*retryEvery) {
 			return ctx.Err()
 		}
 	}
@@ -96,7 +91,10 @@ func (m *listed) connectToStore(ctx context.Context) (err error) {
 		m.out.say("waiting for the brokers, which need a majority, and all three for a new job; the log is %s", m.cmd.place.Log)
 	}).Stop()
 	starts := func(s machines.State) bool { return s.Phase != machines.Absent && !s.Listens }
-	if !m.await(ctx, func(v machines.View) bool { return !v[:m.List.Brokers()].Any(starts) || v.Any(machines.State.Stays) }) {
+	m.await(ctx, func(s machines.Status) bool {
+		return !s.View[:m.List.Brokers()].Any(starts) || s.View.Any(machines.State.Stays)
+	})
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if r.link, err = r.access.Connect(ctx, "tributary run", m.log); err != nil {
@@ -109,7 +107,7 @@ func (m *listed) connectToStore(ctx context.Context) (err error) {
 			return errors.Join(err, store.Close())
 		}
 		m.log.Warn("waiting for the store", "err", err) // A broker that starts may even lack JetStream for a moment.
-		if !admin.Sleep(ctx, time.Second) {
+		if !admin.Sleep(ctx, 4*retryEvery) {
 			return err
 		}
 	}
@@ -122,7 +120,7 @@ func (m *listed) startOwnBroker() (err error) {
 	o := broker.Options{Host: m.Listen, Port: m.Port, Name: machines.BrokerName(m.Place), StoreDir: m.folder.Broker(), Logger: m.log}
 	if m.List.Brokers() > 1 {
 		o.Cluster = broker.Cluster{Name: fmt.Sprint("run-", m.plan.Store), Size: m.List.Brokers(), Port: m.Port + machines.RoutePort,
-			Routes: m.BrokerAddresses(machines.RoutePort)}
+			Routes: m.At(m.hosts()).BrokerAddresses(machines.RoutePort)}
 	}
 	if o.Keys, err = m.readKeys(); err != nil {
 		return err
@@ -140,21 +138,24 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 		return err
 	}
 	line := waitingLine{out: m.out}
-	for v := m.peers.View(); !v.Any(stopsRun); v = m.peers.View() {
+	for s, changed := m.peers.Watch(); s.Duty == machines.Work; s, changed = m.peers.Watch() {
+		v := s.View
 		if opened := v.First(func(s machines.State) bool { return s.Job != "" }); opened >= 0 {
 			m.cmd.Job = v[opened].Job
 			break
 		}
 		opener, awaited := v.Opener(len(jobs) == 0)
 		if awaited != nil {
-			line.show("the server on " + m.List.Names(awaited))
+			line.show("the server on " + s.Hosts.Names(awaited))
 		} else if opener != m.Place {
-			line.show(m.List[opener] + " to resume the job")
+			line.show(s.Hosts[opener] + " to resume the job")
 		} else {
 			err = m.openJobs(ctx)
 			break
 		}
-		if !admin.Sleep(ctx, lookEvery) {
+		select {
+		case <-changed:
+		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
@@ -169,7 +170,8 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 func (m *listed) failAll(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		m.peers.Update(func(s *machines.State) { s.Error = err.Error() })
-		m.closeTogether()
+		m.peers.Finish("", true)
+		m.awaitDuty(context.Background())
 	}
 	return err
 }

@@ -3,13 +3,11 @@ package launch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
 )
@@ -31,8 +29,6 @@ func (s *scripts) done() <-chan struct{} {
 	return s.ended.Done()
 }
 
-func stopsRun(s machines.State) bool { return s.Stops }
-
 // train runs the scripts, and keeps the machine in the run until all scripts have ended everywhere or ctx ends.
 func (m *listed) train(ctx context.Context, command []string) error {
 	remove, err := m.createMarks()
@@ -46,29 +42,20 @@ func (m *listed) train(ctx context.Context, command []string) error {
 	// A script that comes too late would overwrite the results. It waits, because the others may begin another job.
 	tooLate := m.late && m.trainingIsOver(ctx)
 	if tooLate {
-		m.out.say("%v", errTooLate)
+		m.out.say("%v", machines.ErrTooLate)
 	}
 	pending := m.cmd.Nproc > 0
 	if tooLate || !pending {
 		m.peers.Enter(machines.Serving)
 	}
-	for hadMajority := time.Now(); ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		m.noteLead()
-		v := m.peers.View()
-		if v.HasMajority(m.List) {
-			hadMajority = time.Now()
-		}
-		// Without a majority, this machine may be cut off from machines that still train.
-		seesAll := v.HasMajority(m.List) || time.Since(hadMajority) > m.cmd.Wait
-		if v.Any(stopsRun) || own.ended == nil && (v.Any(machines.State.Ends) || v.ScriptsEnded() && seesAll) {
-			err := m.endTogether(own)
-			if err == nil && ctx.Err() != nil { // The signal has reached other machines first.
-				return cli.ErrStopped
-			}
+		s, changed := m.peers.Watch()
+		if err := abortOf(s); err != nil {
 			return err
 		}
-		if limit := m.cmd.cutOffLimit(); own.ended == nil && limit > 0 && time.Since(hadMajority) > limit {
-			return fmt.Errorf("this machine has reached no majority of the brokers for %v", limit)
+		if s.Duty == machines.Stop {
+			return m.endTogether(ctx, own)
 		}
 		if pending && (!tooLate || m.hasWork(ctx)) {
 			pending = false
@@ -83,13 +70,15 @@ func (m *listed) train(ctx context.Context, command []string) error {
 			if ctx.Err() == nil {
 				m.noteEnd(ctx, own)
 			}
-		case <-time.After(2 * lookEvery):
+		case <-changed:
+		case <-ctx.Done():
+		case <-time.After(4 * retryEvery): // A script may have begun to lead.
 		}
 	}
-	return m.leave(own)
+	return m.leave(ctx, own)
 }
 
-// cutOffLimit returns how long a machine without scripts serves a run that it cannot reach, or 0 for ever. On other
+// cutOffLimit returns how long a machine without scripts waits for a run that stands, or 0 for ever. On other
 // machines the [watcher] sees to that.
 func (c *Cmd) cutOffLimit() time.Duration {
 	if c.StepTimeout != nil {

@@ -55,6 +55,7 @@ type process struct {
 	starts   int
 	journal  attach.Journal
 	joinedAt time.Time // when the present start began to train; zero if it has not
+	reused   string    // the job of the last event [attach.Reused]
 
 	mu    sync.Mutex
 	state processState // guarded by mu
@@ -136,6 +137,10 @@ func (p *process) await(exited <-chan error) error {
 func (p *process) readJournal() (timeout error) {
 	jobs := map[string]attach.Entry{}
 	for _, e := range p.journal.Entries() {
+		if e.Event == attach.Reused {
+			p.reused = e.Job
+			continue
+		}
 		jobs[e.Job] = e
 		if e.Event == attach.TimedOut && timeout == nil {
 			timeout = stepTimeout(e)

@@ -96,6 +96,30 @@ func (c *Cmd) ownVariables(index int) []string {
 	return env
 }
 
+// brokerVariables returns the environment variables that change when machines of a list are replaced.
+func (l *launcher) brokerVariables() []string {
+	m := l.cmd.machines()
+	if m.NATS == "" {
+		return nil
+	}
+	m.NATS = m.CurrentBrokers(m.NATS)
+	return []string{"TRIBUTARY_NATS=" + m.NATS, "TRIBUTARY_RUN_MACHINES=" + m.Variable()}
+}
+
+// sayReused repeats, as the launcher's last line, that a script has got the model of another experiment.
+func (l *launcher) sayReused() {
+	name := l.reused.Load()
+	if name == nil || l.cmd.AcceptResult {
+		return
+	}
+	fresh := ", or delete the finished one with --fresh"
+	if l.cmd.joins() {
+		fresh = ""
+	}
+	l.out.say("warning: job %q had finished with other arguments, so this run got its model and trained nothing: "+
+		"give the experiment a job of its own with --job NAME%s", *name, fresh)
+}
+
 // scriptEnd is how one copy of the script has ended, after its restarts.
 type scriptEnd struct {
 	err error
@@ -127,9 +151,12 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 			defer running.Done()
 			p := watcher.processes[i]
 			ends[i] = l.keepRunning(ctx, watcher, p, func() error {
-				return l.runOnce(work, p, command, append(env, l.cmd.ownVariables(i)...))
+				return l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
 			})
 			p.end(ends[i].err)
+			if p.reused != "" {
+				l.reused.Store(&p.reused)
+			}
 			return l.drill.noteExit()
 		})
 	}

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ const (
 type watcher struct {
 	l         *launcher
 	folder    string
-	brokers   string // their addresses
+	brokers   func() string // returns their addresses
 	began     time.Time
 	processes []*process
 
@@ -47,7 +48,8 @@ func (l *launcher) newWatcher() (*watcher, error) {
 		return nil, err
 	}
 	w := &watcher{l: l, folder: folder, began: time.Now(), timeouts: map[stepTimeout]int{}}
-	w.brokers = strings.Join(l.cluster.link.NATS().Servers(), ", ")
+	first, place := strings.Join(l.cluster.link.NATS().Servers(), ", "), l.cmd.place
+	w.brokers = func() string { return cmp.Or(place.CurrentBrokers(place.NATS), first) }
 	python := len(l.cmd.Script) == 0 || filepath.Ext(l.cmd.Script[0]) == ".py"
 	if !python && l.cmd.StepTimeout != nil {
 		l.out.say("--step-timeout kills only Python scripts; a Go program that %s runs loses its ranks, and gets an error from its next call", l.cmd.Script[0])
@@ -140,15 +142,15 @@ func (w *watcher) timedJobs() map[string]time.Duration {
 
 // checkBroker says that no broker answers, and ends the run when that has lasted for a job's timeouts.step.
 func (w *watcher) checkBroker(connected bool) {
-	jobs, at := w.timedJobs(), w.brokers
+	jobs := w.timedJobs()
 	if w.cutOff.look(!connected && len(jobs) > 0, 5*time.Second) {
 		w.l.out.say("no broker answers at %s: check that machine and its network; if it has failed, "+
-			"repeat its command there, and the job resumes from its latest checkpoint", at)
+			"repeat its command there, and the job resumes from its latest checkpoint", w.brokers())
 	}
 	for name, limit := range jobs {
 		if limit > 0 && time.Duration(w.cutOff) > limit {
 			w.endRun("", fmt.Errorf("no broker has answered at %s for %v, which is timeouts.step of job %q: "+
-				"repeat this command when that machine is back", at, limit, name))
+				"repeat this command when that machine is back", w.brokers(), limit, name))
 		}
 	}
 }

@@ -16,7 +16,7 @@ func watcherOf(t *testing.T, states ...processState) (*watcher, *strings.Builder
 	out := &strings.Builder{}
 	l := &launcher{cmd: &Cmd{}, out: &console{stderr: out}, cluster: &runCluster{},
 		parts: proc.NewSupervisor(t.Context(), slog.New(slog.DiscardHandler), 1)}
-	w := &watcher{l: l, timeouts: map[stepTimeout]int{}}
+	w := &watcher{l: l, brokers: func() string { return "" }, timeouts: map[stepTimeout]int{}}
 	for i, state := range states {
 		w.processes = append(w.processes, &process{index: i, state: state})
 	}

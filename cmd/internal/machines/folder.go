@@ -1,7 +1,6 @@
 package machines
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/gofrs/flock"
 
@@ -33,6 +31,20 @@ type Note struct {
 	Plan Plan     `json:"plan"`
 	End  End      `json:"end,omitempty"`
 	Led  []string `json:"led,omitempty"` // the machines that have led
+
+	Term int64 `json:"term,omitempty"` // See [State.Term].
+	// Replaced has the current machine for each entry of the launcher's list that was replaced.
+	Replaced map[string]string `json:"replaced,omitempty"`
+}
+
+// hostsFor returns the machines that have replaced entries of the list.
+func (n Note) hostsFor(l List) (hosts List) {
+	for _, entry := range l {
+		if host, ok := n.Replaced[entry]; ok {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
 // End says how a launch has ended. It is empty if the machine left before the end, or was killed.
@@ -66,24 +78,6 @@ func (f Folder) Server() string { return f.state(ServerName(f.Place)) }
 
 // Broker returns the broker's folder.
 func (f Folder) Broker() string { return f.state(BrokerName(f.Place)) }
-
-// Lock keeps out a second launcher of this place, and any run without a list.
-func (f Folder) Lock() (unlock func() error, err error) {
-	if _, err := rundir.MakeDir(f.Launcher(), ""); err != nil {
-		return nil, err
-	}
-	unlockPlace, err := rundir.Lock(f.Launcher())
-	if err != nil {
-		return nil, fmt.Errorf("%w: was the command started twice?", err)
-	}
-	whole := flock.New(filepath.Join(f.Dir, rundir.LockFile))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // Commands take the lock for an instant.
-	defer cancel()
-	if locked, _ := whole.TryRLockContext(ctx, 10*time.Millisecond); !locked {
-		return nil, errors.Join(fmt.Errorf("another process is using %s: wait for its end", f.Dir), unlockPlace())
-	}
-	return func() error { return errors.Join(whole.Unlock(), unlockPlace()) }, nil
-}
 
 // Notes returns the notes of all places that the folder has. A run without a list counts as one at the first place.
 func (f Folder) Notes() (map[int]Note, error) {
@@ -128,8 +122,20 @@ func (f Folder) Holding(notes map[int]Note) (h Holding) {
 		}
 	}
 	_, h.Own = notes[f.Place]
+	h.Term = notes[f.Place].Term
 	h.Store = h.Own && notes[f.Place].Plan.Store == h.Plan.Store && rundir.Exists(f.Broker())
 	return h
+}
+
+// IsShared reports whether the folder has all places of the run, and all machines that stay have written to it.
+func (f Folder) IsShared(v View) bool {
+	notes, _ := f.Notes() // A folder that cannot be read counts as local.
+	for place, s := range v {
+		if note, has := notes[place]; !has || s.Stays() && note.Term != s.Term {
+			return false
+		}
+	}
+	return true
 }
 
 // Write replaces the machine's note.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/export"
@@ -38,7 +37,7 @@ func mergeJob(from, to, aside string) error {
 		newer, older = from, to
 	}
 	if bySubmission == 0 {
-		if err := moveCheckpoints(older, newer); err != nil {
+		if err := linkCheckpoints(older, newer); err != nil {
 			return err
 		}
 	}
@@ -58,22 +57,4 @@ func submissionIn(dir string) uint64 {
 		return 0
 	}
 	return uint64(rec.SubmissionID())
-}
-
-// moveCheckpoints moves the checkpoint files, and the marks of their shards, that the folder to lacks.
-func moveCheckpoints(from, to string) error {
-	entries, err := os.ReadDir(from)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := e.Name()
-		wanted := strings.HasPrefix(name, "gen-") || strings.HasPrefix(name, "shard-")
-		if wanted && !rundir.Exists(filepath.Join(to, name)) {
-			if err := os.Rename(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

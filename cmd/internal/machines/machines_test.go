@@ -19,6 +19,8 @@ func TestParseList(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
 		"mpi": "\ufeff# rack 1\r\nA slots=8 max_slots=8\r\na\r\n\r\n b:4 # spare\r\nfd00::1", "empty": "# none\n", "row": "a b\n",
+		"forms": "me@a\nb 4\nc slots = 2 max_slots= 4\nme@d:2\nme@10.0.0.1\t2\n", "little": "\xff\xfea\x00\r\x00\n\x00b\x00", "big": "\xfe\xff\x00a",
+		"slots": "a slots = 2 b\n", "users": "me@a me@b\n", "addresses": "10.0.0.1 10.0.0.2\n",
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -29,6 +31,12 @@ func TestParseList(t *testing.T) {
 		"@mpi":                            "[a b fd00::1]",
 		"@empty":                          "names no machine",
 		"@row":                            "of one machine",
+		"@forms":                          "[a b c d 10.0.0.1]",
+		"@little":                         "[a b]",
+		"@big":                            "[a]",
+		"@slots":                          "of one machine",
+		"@users":                          "of one machine",
+		"@addresses":                      "of one machine",
 		"@none":                           "none",
 		"a,b,A":                           "listed twice",
 		"a,,b":                            "of one machine",
@@ -49,10 +57,14 @@ func TestFind(t *testing.T) {
 		if ip, err := netip.ParseAddr(name); err == nil {
 			return []netip.Addr{ip}
 		}
+		if hosts[name] == "" {
+			return nil
+		}
 		return []netip.Addr{netip.MustParseAddr(hosts[name])}
 	}
 	for _, c := range []struct{ list, host, want string }{
 		{"a,b", "", "1 0.0.0.0"},
+		{"t-10.t,t-1.t", "t-1", "1 0.0.0.0"},
 		{"a,alias", "", "1 0.0.0.0"},
 		{"a,b-ib", "", "1 0.0.0.0"},
 		{"a,b-ib", "10.0.0.2", "1 10.0.0.2"},
@@ -155,7 +167,7 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 		return k
 	}
 	start := func(place int, release string, k *keys.Broker) *Peers {
-		p, err := Listen(Machine{list, place, list[place], DefaultPort}, release, "fit", State{}, t.Logf)
+		p, err := Listen(Config{Machine: Machine{list, place, list[place], DefaultPort}, Release: release}, State{}, t.Logf)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,13 +177,13 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 	}
 	own := newKeys()
 	first := start(0, "1.0", own)
-	first.Enter(Training)
+	first.Update(func(s *State) { s.Phase, s.Term = Training, 1 })
 	expect := func(release string, k *keys.Broker, want string) {
 		t.Helper()
 		p := start(1, release, k)
 		defer p.Close()
 		seen := func() string {
-			return fmt.Sprintf("%v; %v; refused: %v", p.View()[0].Phase, p.Unreached(0), p.Refusal())
+			return fmt.Sprintf("%v; %v; refused: %v", p.View()[0].Phase, p.Status().Awaited, p.Status().Cause)
 		}
 		for end := time.Now().Add(time.Minute); !strings.Contains(seen(), want); <-time.After(5 * time.Millisecond) {
 			if time.Now().After(end) {
@@ -184,7 +196,7 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 	expect("1.0", newKeys(), "has other keys")
 	first.ReleasePorts()
 	expect("1.0", own, "port 24222 of "+list[0]+" is closed")
-	if err := first.Refusal(); err != nil {
+	if err := first.Status().Cause; err != nil {
 		t.Errorf("a launcher that trains has yielded: %v", err)
 	}
 }

@@ -3,72 +3,66 @@ package machines
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
+	"errors"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"tributary/cluster/admin"
 )
 
-// Silence is the time without a message after which a launcher counts as absent.
-const Silence = 8 * time.Second
-
-// Peers exchanges states with the other launchers. It needs no broker, so it works before the brokers have a majority
-// and after they have lost it. Each launcher reports to the machines with brokers, whose [relay] answers with all states.
+// Peers connects a launcher's [agreement] to the network and the clock.
 type Peers struct {
 	machine   Machine
-	own       hello // without the fields that change
 	began     time.Time
 	say       func(string, ...any)
 	listeners []net.Listener
 	tls       atomic.Pointer[tls.Config] // nil until the machine has the keys
-	relay     relay
+	wake      chan struct{}              // asks for a tick
 	life      context.Context
 	end       context.CancelFunc
 	running   sync.WaitGroup
-	said      sync.Map // the differences that have been printed
 
-	mu       sync.Mutex // guards the following fields
-	state    State
-	contacts []contact // by the place of the relay
-	refusal  error
-}
-
-// contact is the result of the latest exchange with one relay.
-type contact struct {
-	view View  // nil without a connection
-	err  error // why there is no connection
+	mu        sync.Mutex // guards the following fields
+	agreement *agreement
+	outboxes  map[*link]chan message
+	changed   chan struct{} // is closed and replaced when the status may have changed
 }
 
 // Listen takes the machine's ports. The exchange begins with [Peers.Connect].
-func Listen(m Machine, release, job string, state State, say func(string, ...any)) (*Peers, error) {
-	listeners, err := m.listen()
-	if err != nil {
-		return nil, err
-	}
-	p := &Peers{machine: m, own: hello{Release: release, List: m.List, Name: m.Name(), Job: job}, began: time.Now(), say: say,
-		listeners: listeners, state: state, contacts: make([]contact, m.List.Brokers())}
-	p.state.Started = p.began.UnixNano()
-	p.state.Phase = Meeting
-	p.relay.view = make(View, len(m.List))
+func Listen(cfg Config, state State, say func(string, ...any)) (*Peers, error) {
+	p := &Peers{machine: cfg.Machine, began: time.Now(), say: say, listeners: make([]net.Listener, LauncherPort+1),
+		wake: make(chan struct{}, 1), outboxes: map[*link]chan message{}, changed: make(chan struct{})}
+	state.Started = p.began.UnixNano()
+	p.agreement = newAgreement(cfg, state)
 	p.life, p.end = context.WithCancel(context.Background())
-	for port, l := range listeners {
-		p.running.Go(func() { p.accept(l, port) })
+	if err := p.takePorts(LauncherPort + 1); err != nil {
+		p.end()
+		return nil, err
 	}
 	return p, nil
 }
 
-// Connect begins the exchange. Both ends of each connection must have the certificate in config.
-func (p *Peers) Connect(config *tls.Config) {
-	p.tls.Store(config)
-	for place := range p.machine.List.Brokers() {
-		p.running.Go(func() { p.keepReporting(place) })
+// takePorts listens on the machine's first ports.
+func (p *Peers) takePorts(count int) error {
+	listeners, err := p.machine.listen(count)
+	for port, l := range listeners {
+		p.listeners[port] = l
+		p.running.Go(func() { p.accept(l, port) })
 	}
+	return err
 }
 
 // ReleasePorts frees the ports of the broker and the server.
 func (p *Peers) ReleasePorts() { closeAll(p.listeners[:LauncherPort]) }
+
+// Connect begins the exchange. Both ends of each connection must have the certificate in config.
+func (p *Peers) Connect(config *tls.Config) {
+	p.call(func(a *agreement, now time.Duration) { a.entered, a.arrival = now, now })
+	p.tls.Store(config)
+	p.running.Go(p.keepTicking)
+}
 
 // Close ends the exchange. The others then see this machine as absent.
 func (p *Peers) Close() {
@@ -78,95 +72,148 @@ func (p *Peers) Close() {
 }
 
 // Update changes this launcher's state.
-func (p *Peers) Update(change func(*State)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	change(&p.state)
-	p.state.Changes++
-}
+func (p *Peers) Update(change func(*State)) { p.change(func(a *agreement) { a.update(change) }) }
 
 // Enter changes this launcher's phase.
 func (p *Peers) Enter(phase Phase) { p.Update(func(s *State) { s.Phase = phase }) }
 
-// State returns this launcher's state.
-func (p *Peers) State() State {
+// Finish says that this launcher needs the others no more. failed is true if it will exit with an error.
+func (p *Peers) Finish(end End, failed bool) { p.change(func(a *agreement) { a.finish(end, failed) }) }
+
+// MeetAgain returns to the handshake, after the broker and the server have ended.
+func (p *Peers) MeetAgain(holds Holding) error {
+	p.ReleasePorts()
+	if err := p.takePorts(LauncherPort); err != nil {
+		return err
+	}
+	p.change(func(a *agreement) { a.meetAgain(holds) })
+	return nil
+}
+
+// Watch returns the status, and a channel that is closed when it has changed, or after a second.
+func (p *Peers) Watch() (Status, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state
+	return p.agreement.status, p.changed
+}
+
+// Status returns what the launcher knows about the run.
+func (p *Peers) Status() Status {
+	status, _ := p.Watch()
+	return status
 }
 
 // View returns the latest state of each machine that a relay hears.
-func (p *Peers) View() View {
+func (p *Peers) View() View { return p.Status().View }
+
+// State returns this launcher's state.
+func (p *Peers) State() State { return p.View()[p.machine.Place] }
+
+// call passes an event to the agreement.
+func (p *Peers) call(event func(a *agreement, now time.Duration)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	view := make(View, len(p.machine.List))
-	for _, c := range p.contacts {
-		for place, s := range c.view {
-			if s.newerThan(view[place]) {
-				view[place] = s
-			}
-		}
-	}
-	view[p.machine.Place] = p.state
-	return view
+	event(p.agreement, time.Since(p.began))
 }
 
-// Unreached returns why there is no connection to the broker's machine at a place, or nil.
-func (p *Peers) Unreached(place int) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.contacts[place].err
+// change passes on an event of the launcher, which sees its effect on the status at once.
+func (p *Peers) change(event func(*agreement)) {
+	p.call(func(a *agreement, now time.Duration) {
+		event(a)
+		a.decide(now)
+		p.notifyLocked()
+	})
+	p.tickSoon()
 }
 
-// Refusal returns an error if this launcher differs from one that came earlier, and must end.
-func (p *Peers) Refusal() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.refusal
+func (p *Peers) notifyLocked() {
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
-// Interval returns the time between two reports. A change reaches all machines within two intervals.
-func (p *Peers) Interval() time.Duration {
-	return 150*time.Millisecond + time.Duration(len(p.machine.List))*time.Millisecond
-}
-
-// channel carries JSON messages between two launchers.
-type channel struct {
-	conn net.Conn
-	in   *json.Decoder
-}
-
-// exchange sends one message, and reads the next one from the other launcher.
-func (c channel) exchange(send, receive any) error {
-	if err := c.conn.SetDeadline(time.Now().Add(Silence)); err != nil {
-		return err
-	}
-	if err := json.NewEncoder(c.conn).Encode(send); err != nil {
-		return err
-	}
-	return c.in.Decode(receive)
-}
-
-// greet compares this launcher with the one at the other end of conn, and returns that one's place.
-func (p *Peers) greet(conn net.Conn) (c channel, place int, err error) {
-	c = channel{conn, json.NewDecoder(conn)}
-	own, state := p.own, p.State()
-	own.Age, own.Runs, own.Ends = time.Since(p.began), state.Phase != Meeting, state.Ends()
-	var other hello
-	if err := c.exchange(own, &other); err != nil {
-		return c, 0, err
-	}
-	err = own.difference(other)
-	switch {
-	case err == nil, own.Ends, other.Ends: // The next launch may differ from one that ends.
-	case own.yieldsTo(other):
-		p.mu.Lock()
-		p.refusal = err
-		p.mu.Unlock()
+func (p *Peers) tickSoon() {
+	select {
+	case p.wake <- struct{}{}:
 	default:
-		if _, again := p.said.LoadOrStore(err.Error(), true); !again {
-			p.say("%s is refused: %v", other.Name, err)
+	}
+}
+
+// keepTicking ticks the agreement until the exchange ends.
+func (p *Peers) keepTicking() {
+	ticker := time.NewTicker(tickEvery)
+	defer ticker.Stop()
+	batch := time.Duration(len(p.machine.List)) * time.Millisecond / 2 // One message carries the changes of that time.
+	for ticks, notify := 0, true; admin.Sleep(p.life, batch); {
+		for _, line := range p.tick(notify) {
+			p.say("%s", line)
+		}
+		select {
+		case <-p.wake:
+			notify = true
+		case <-ticker.C:
+			ticks++
+			notify = ticks%int(time.Second/tickEvery) == 0
+		case <-p.life.Done():
 		}
 	}
-	return c, slices.Index(own.List, other.Name), err
+}
+
+// tick takes the agreement's actions, and returns the lines that it wants printed.
+func (p *Peers) tick(notify bool) (lines []string) {
+	p.call(func(a *agreement, now time.Duration) {
+		duty := a.status.Duty
+		for _, act := range a.tick(now) {
+			p.doLocked(act, now)
+		}
+		if notify || duty != a.status.Duty {
+			p.notifyLocked()
+		}
+		lines = a.disputes.takeLines()
+	})
+	return lines
+}
+
+// backlog is the number of messages that may wait for a connection. A new connection begins with all states.
+const backlog = 256
+
+func (p *Peers) doLocked(act action, now time.Duration) {
+	switch {
+	case act.send != nil:
+		select {
+		case p.outboxes[act.link] <- *act.send:
+		default:
+			p.agreement.disconnect(act.link, errors.New("the connection is too slow"), now)
+		}
+	case act.close:
+		close(p.outboxes[act.link])
+		delete(p.outboxes, act.link)
+	default:
+		c := p.newConnectionLocked(act.link)
+		p.running.Go(func() { c.dial(act.dial, act.probes) })
+	}
+}
+
+func (p *Peers) newConnectionLocked(l *link) connection {
+	p.outboxes[l] = make(chan message, backlog)
+	return connection{peers: p, link: l, outbox: p.outboxes[l]}
+}
+
+// accept serves one of the machine's ports until it is closed. All but the launcher's port only show that they are open.
+func (p *Peers) accept(l net.Listener, port int) {
+	for {
+		conn, err := l.Accept()
+		switch config := p.tls.Load(); {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			admin.Sleep(p.life, tickEvery)
+		case port != LauncherPort || config == nil:
+			conn.Close()
+		default:
+			var c connection
+			p.call(func(a *agreement, now time.Duration) { c = p.newConnectionLocked(a.accept(now)) })
+			p.tickSoon()
+			p.running.Go(func() { c.run(tls.Server(conn, config), func() error { return nil }) })
+		}
+	}
 }

@@ -32,6 +32,7 @@ type Holding struct {
 	Runs  []int64 `json:",omitzero"` // the runs of all places in the folder
 	Own   bool    `json:",omitzero"` // The folder has this machine's place.
 	Store bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
+	Term  int64   `json:",omitzero"` // the last term of this machine's place in the folder
 }
 
 // Decide returns the plan with which the machine starts, or nil if it has to wait. While patient is true, a run that
@@ -44,7 +45,7 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 	if v[m.Place].Reached < len(brokers)-len(brokers.In(Absent)) {
 		return nil, nil
 	}
-	if running := v.First(func(s State) bool { return s.Plan.Size > 0 }); running >= 0 {
+	if running := v.First(State.hasPlan); running >= 0 {
 		return m.join(v, v[running].Plan)
 	}
 	plan, err := m.storedPlan(v)
@@ -54,13 +55,14 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 	replicas := brokers.Where(func(s State) bool { return s.Holds.Store && s.Holds.Plan.Store == plan.Store })
 	resumes := !v[m.Place].Fresh && plan.Size == len(v) && len(replicas) >= m.List.Majority()
 	lacksBackup := v.Any(func(s State) bool { return s.From }) && !v.Any(func(s State) bool { return s.HasBackup })
+	trainers := v.Where(func(s State) bool { return s.Processes > 0 })
+	lacksTrainer := trainers == nil && v.Any(State.waitsToResume)
 	if v.Any(func(s State) bool { return s.Reached < len(brokers) }) {
-		if resumes && !patient && !lacksBackup {
+		if resumes && !patient && !lacksBackup && !lacksTrainer {
 			return &plan, nil
 		}
 		return nil, nil
 	}
-	trainers := v.Where(func(s State) bool { return s.Processes > 0 })
 	switch {
 	case len(trainers) == 0:
 		return nil, errors.New("every machine has -n 0, so none would train")

@@ -32,6 +32,12 @@ type Machine struct {
 // Name returns the machine's entry in the list.
 func (m Machine) Name() string { return m.List[m.Place] }
 
+// At returns the machine with the current hosts as its list.
+func (m Machine) At(hosts List) Machine {
+	m.List = hosts
+	return m
+}
+
 // HasBroker reports whether the machine runs a broker.
 func (m Machine) HasBroker() bool { return m.Place < m.List.Brokers() }
 
@@ -47,9 +53,9 @@ func (m Machine) address(host string, port int) string {
 	return net.JoinHostPort(host, strconv.Itoa(m.Port+port))
 }
 
-// listen binds all of the machine's ports. The result is indexed by constants such as [BrokerPort].
-func (m Machine) listen() (listeners []net.Listener, err error) {
-	for port := range LauncherPort + 1 {
+// listen binds the machine's first ports. The result is indexed by constants such as [BrokerPort].
+func (m Machine) listen(count int) (listeners []net.Listener, err error) {
+	for port := range count {
 		l, err := net.Listen("tcp", m.address(m.Listen, port))
 		if errors.Is(err, syscall.EADDRINUSE) {
 			err = fmt.Errorf("port %d of %s is in use: the command was started twice there, or all machines need another --port",

@@ -1,90 +1,82 @@
 package machines
 
-import (
-	"context"
-	"crypto/tls"
-	"errors"
-	"net"
-	"slices"
-	"sync"
+import "slices"
 
-	"tributary/cluster/admin"
-)
-
-// relay holds the states of the launchers that are connected to this one.
+// relay is the part of a launcher with a broker that passes the states of all launchers on. It grants each place to one
+// of the launchers that are connected for it.
 type relay struct {
-	mu      sync.Mutex
-	view    View
-	changes int
+	claims [][]*claim // by place; the first one is granted
+	told   View       // what the launchers have been sent
 }
 
-// answer is a relay's reply to a report.
-type answer struct {
-	View  View `json:",omitzero"` // nil if nothing has changed since the previous answer
-	Taken bool `json:",omitzero"` // Another launcher is connected for the same place.
+// claim is a connected launcher.
+type claim struct {
+	link  *link
+	state State
+	vote  vote // the last one that it was sent
 }
 
-// report records a launcher's state. known is the number of changes that the launcher has been told, and is updated.
-func (r *relay) report(place int, s State, known *int) (a answer) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if old := r.view[place]; old.Phase != Absent && old.Started != s.Started {
-		return answer{Taken: true}
-	} else if s.newerThan(old) {
-		r.view[place] = s
-		r.changes++
+func newRelay(size int) relay { return relay{claims: make([][]*claim, size), told: make(View, size)} }
+
+// report records the state of the launcher at the other end of l.
+func (r *relay) report(l *link, s State) {
+	claims := r.claims[l.place]
+	if i := slices.IndexFunc(claims, func(c *claim) bool { return c.link == l }); i >= 0 {
+		claims[i].state = s
+	} else {
+		claims = append(claims, &claim{link: l, state: s})
 	}
-	if *known != r.changes {
-		*known = r.changes
-		a.View = slices.Clone(r.view)
-	}
-	return a
+	slices.SortStableFunc(claims, func(a, b *claim) int { return b.state.compare(a.state) })
+	r.claims[l.place] = claims
 }
 
-// drop forgets the launcher whose last report was s.
-func (r *relay) drop(place int, s State) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.view[place].Started == s.Started {
-		r.view[place] = State{}
-		r.changes++
+// publish sends the connected launchers what has changed. It disconnects those that were replaced, and their next
+// handshake tells them so.
+func (r *relay) publish(n *links, known holders) {
+	changes := map[int]State{}
+	for place, claims := range r.claims {
+		for _, c := range claims {
+			if !c.link.closed && known.replaced(place, c.state) {
+				n.close(c.link)
+			}
+		}
+		r.claims[place] = slices.DeleteFunc(claims, func(c *claim) bool { return c.link.closed })
+		var s State
+		if len(r.claims[place]) > 0 {
+			s = r.claims[place][0].state
+		}
+		if s.compare(r.told[place]) != 0 {
+			r.told[place] = s
+			changes[place] = s
+		}
 	}
-}
-
-// accept serves one of the machine's ports until it is closed. All but the launcher's port only show that they are open.
-func (p *Peers) accept(l net.Listener, port int) {
-	for {
-		conn, err := l.Accept()
-		switch config := p.tls.Load(); {
-		case errors.Is(err, net.ErrClosed):
-			return
-		case err != nil:
-			admin.Sleep(p.life, p.Interval())
-		case port != LauncherPort || config == nil:
-			conn.Close()
-		default:
-			p.running.Go(func() { p.answerReports(conn, config) })
+	for _, claims := range r.claims {
+		for _, c := range claims {
+			r.answer(n, c, c.voteBehind(claims[0]), changes)
 		}
 	}
 }
 
-// answerReports serves one launcher until it ends or falls silent.
-func (p *Peers) answerReports(conn net.Conn, config *tls.Config) {
-	defer conn.Close()
-	defer context.AfterFunc(p.life, func() { conn.Close() })()
-	c, place, err := p.greet(tls.Server(conn, config))
-	var state State
-	if err != nil || place < 0 || c.in.Decode(&state) != nil {
-		return
-	}
-	defer p.relay.drop(place, state)
-	for known := 0; ; {
-		var next *State // A launcher whose state has not changed sends null.
-		if c.exchange(p.relay.report(place, state, &known), &next) != nil {
-			return
-		}
-		if next != nil {
-			state = *next
+func (r *relay) answer(n *links, c *claim, v vote, changes map[int]State) {
+	if c.vote == "" {
+		changes = map[int]State{}
+		for _, place := range r.told.Where(State.isPresent) {
+			changes[place] = r.told[place]
 		}
 	}
+	if len(changes) > 0 || v != c.vote {
+		c.vote = v
+		n.send(c.link, message{States: changes, Vote: v})
+	}
+}
+
+// voteBehind returns the vote for a claim, given the first claim to the same place.
+func (c *claim) voteBehind(first *claim) vote {
+	switch {
+	case c.state.Started == first.state.Started: // It may have connected again before its old link has expired.
+		return granted
+	case first.link.heard < c.link.opened+pingEvery, first.state.In(Leaving, Closing):
+		return deferred
+	}
+	return denied
 }

@@ -1,6 +1,8 @@
 package machines
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"tributary/watch"
@@ -26,25 +28,46 @@ type State struct {
 	Started int64 // the time in nanoseconds, which tells the launchers of one place apart
 	Changes int   // counts the changes of this state
 	Phase   Phase
+	Host    string // its entry in its own list
+	// Term is 0 until the launcher gets a plan, and then exceeds all terms that it has heard of. Of two launchers of one
+	// place, the one with the lower term ends.
+	Term int64 `json:",omitzero"`
+	// StoppedTerm is the highest term before the last stop after which launchers have returned to the handshake.
+	StoppedTerm int64 `json:",omitzero"`
 
 	Processes int  // -n
 	Ranks     int  // -n times --bundle
 	Fresh     bool `json:",omitzero"`
 	From      bool `json:",omitzero"` // It has --from.
 	HasBackup bool `json:",omitzero"` // The file of --from is on this machine.
-	Reached   int  // the number of brokers' machines whose ports are open to it
+	Locked    bool `json:",omitzero"` // It waits for a lock of its folder, and counts as absent.
+	Reached   int  // the number of brokers' machines whose ports are open to it, and that grant it its place
 	Holds     Holding
 
-	Plan      Plan          `json:",omitzero"` // set after the phase Meeting
-	Listens   bool          `json:",omitzero"` // Its broker accepts connections.
-	Opens     bool          `json:",omitzero"` // It has begun to restore and resume the jobs.
-	Job       string        `json:",omitzero"` // the scripts' job; set once scripts may start
-	Succeeded bool          `json:",omitzero"` // Its scripts have ended well.
-	Failed    bool          `json:",omitzero"` // Its scripts have ended with an error.
-	Led       []string      `json:",omitzero"` // the machines that have led; set once this one has
-	Stops     bool          `json:",omitzero"` // It stops the whole run.
-	Error     string        `json:",omitzero"` // why the whole run fails
-	Events    []watch.Event `json:",omitzero"` // the latest events of the jobs, for all consoles
+	Plan       Plan          `json:",omitzero"` // set after the phase Meeting
+	Founders   []int64       `json:",omitzero"` // if it has made the plan: Started of the brokers' launchers at that time
+	Listens    bool          `json:",omitzero"` // Its broker accepts connections.
+	Opens      bool          `json:",omitzero"` // It has begun to restore and resume the jobs.
+	Job        string        `json:",omitzero"` // the scripts' job; set once scripts may start
+	Succeeded  bool          `json:",omitzero"` // Its scripts have ended well.
+	Failed     bool          `json:",omitzero"` // Its scripts have ended with an error.
+	Led        []string      `json:",omitzero"` // the machines that have led; set once this one has
+	Stops      bool          `json:",omitzero"` // It stops the whole run.
+	Error      string        `json:",omitzero"` // why the whole run fails
+	Events     []watch.Event `json:",omitzero"` // the latest events of the jobs, for all consoles
+	LacksParts bool          `json:",omitzero"` // It has seen that a job waits for checkpoint files that no server offers.
+	Whole      []Whole       `json:",omitzero"` // the whole checkpoints on its machine
+
+	Interrupted bool  `json:",omitzero"` // The run stops because of a signal to some launcher.
+	End         End   `json:",omitzero"` // how the jobs have ended; set in the phase Closing, like the next fields
+	ClosedTerm  int64 `json:"-"`         // the highest term at that time
+	Resumes     bool  `json:"-"`         // It will return to the handshake.
+}
+
+// Whole describes a file with a whole checkpoint of a job.
+type Whole struct {
+	Job, Path string
+	Step      uint64
 }
 
 // In reports whether the launcher is in one of the phases.
@@ -57,10 +80,40 @@ func (s State) Stays() bool { return s.In(Ready, Training, Serving) }
 func (s State) Trains() bool { return s.Phase == Training }
 
 // Ends reports whether the launcher has begun to end the whole run.
-func (s State) Ends() bool { return s.Stops || s.Phase == Closing }
+func (s State) Ends() bool { return s.stopsRun() || s.Phase == Closing }
 
-func (s State) newerThan(other State) bool {
-	return s.Started > other.Started || s.Started == other.Started && s.Changes > other.Changes
+func (s State) stopsRun() bool { return s.Stops || s.Interrupted }
+
+func (s State) isPresent() bool { return s.Phase != Absent }
+
+func (s State) hasStarted() bool { return s.Term > 0 }
+
+func (s State) hasPlan() bool { return s.Plan.Size > 0 }
+
+func (s State) waitsToResume() bool { return s.hasStarted() && s.Phase == Meeting }
+
+func (s State) holder() holder { return holder{Host: s.Host, Term: s.Term} }
+
+// missedStop reports whether the launcher still works, although the others have stopped the run in the given term.
+func (s State) missedStop(term int64) bool {
+	return s.hasPlan() && s.Term <= term && s.Phase != Closing
+}
+
+// compare orders the states of one place. The greatest is the latest state of the launcher with the highest term, or
+// else of the one that came first.
+func (s State) compare(other State) int {
+	if !s.isPresent() || !other.isPresent() {
+		return cmp.Compare(s.Phase, other.Phase)
+	}
+	return cmp.Or(cmp.Compare(s.Term, other.Term), cmp.Compare(other.Started, s.Started), cmp.Compare(s.Changes, other.Changes))
+}
+
+// wholeSteps returns the sum of the steps of the machine's whole checkpoints.
+func (s State) wholeSteps() (steps uint64) {
+	for _, w := range s.Whole {
+		steps += w.Step
+	}
+	return steps
 }
 
 // View has the state of each machine, by place.
@@ -99,14 +152,45 @@ func (v View) Opener(emptyStore bool) (place int, awaited []int) {
 		return place, nil
 	}
 	awaited = v.Where(func(s State) bool { return s.Phase == Starting || !s.Stays() && (emptyStore || s.HasBackup) })
-	if place = v.First(func(s State) bool { return s.Stays() && s.HasBackup }); place < 0 {
-		place = v.First(State.Stays)
+	backups := v.Where(func(s State) bool { return s.Stays() && s.HasBackup })
+	if backups == nil {
+		return v.First(State.Stays), awaited
 	}
-	return place, awaited
+	// --from may name the whole checkpoint, which has one path on several machines.
+	return slices.MaxFunc(backups, func(a, b int) int { return cmp.Compare(v[a].wholeSteps(), v[b].wholeSteps()) }), awaited
 }
 
-// WhyStop returns why the job cannot continue without the leaving machine at a place, or "" if it can.
-func (v View) WhyStop(l List, place int) string {
+// LatestWhole returns the latest whole checkpoint of a job and its machine, or zero values.
+func (v View) LatestWhole(job string) (latest Whole, host string) {
+	for _, s := range v {
+		for _, w := range s.Whole {
+			if w.Job == job && w.Step > latest.Step {
+				latest, host = w, s.Host
+			}
+		}
+	}
+	return latest, host
+}
+
+// SharedError returns the error with which a launcher at another place ends the whole run, or nil.
+func (v View) SharedError(own int) error {
+	for place, s := range v {
+		if s.Error != "" && place != own {
+			return fmt.Errorf("on %s: %s", s.Host, s.Error)
+		}
+	}
+	return nil
+}
+
+func (v View) stoppedTerm() (term int64) {
+	for _, s := range v {
+		term = max(term, s.StoppedTerm)
+	}
+	return term
+}
+
+// whyStop returns why the job cannot continue without the leaving machine at a place, or "" if it can.
+func (v View) whyStop(l List, place int) string {
 	mayTrain := func(s State) bool { return s.Processes > 0 && s.In(Starting, Ready, Training) }
 	switch {
 	case !v.Any(State.Stays):

@@ -1,0 +1,237 @@
+package machines
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"tributary/internal/tier"
+)
+
+const noError = "<nil>"
+
+func training(t *testing.T, size int) (*world, []*launcher) {
+	w := newWorld(t, 1, size)
+	all := w.startAll()
+	w.awaitTraining()
+	return w, all
+}
+
+func TestStartWaitsForNoTimeout(t *testing.T) {
+	w := newWorld(t, 1, 4)
+	w.startAll()
+	w.await("all plans", 16*instant, func() bool { return w.find(func(l *launcher) bool { return !l.own.hasPlan() }) == nil })
+}
+
+func TestIdleLaunchersOnlyPing(t *testing.T) {
+	for _, size := range []int{4, 32} {
+		w, all := training(t, size)
+		w.pass(time.Second)
+		first, last := all[0], all[size-1]
+		first.messages, first.pings, last.messages = 0, 0, 0
+		w.pass(10 * time.Second)
+		if last.messages > 10*2*3 || first.messages != first.pings || !w.trains() {
+			t.Errorf("%d machines in 10 s: the last has %d messages, and the first %d beside pings", size, last.messages, first.messages-first.pings)
+		}
+	}
+}
+
+func TestOldListsFindReplacedBrokers(t *testing.T) {
+	w, all := training(t, 4)
+	original := slices.Clone(w.list)
+	for place := range 3 {
+		w.freeze(all[place], time.Hour)
+		next := w.replace(place)
+		w.await("the replacement", time.Minute, func() bool { return next.own.Trains() })
+	}
+	w.freeze(all[0], 0)
+	w.exits(all[0], 5*time.Second, "h4 has replaced this machine as machine 1")
+	w.kill(all[1])
+	w.kill(all[2])
+	w.kill(all[3])
+	w.start(original, 3)
+	w.awaitTraining()
+}
+
+func TestNewcomerHasNoVoteForItself(t *testing.T) {
+	w, all := training(t, 3)
+	w.cut("h0", "h1", time.Minute)
+	w.cut("h0", "h2", time.Minute)
+	w.cut("h3", "h2", time.Minute)
+	rival := w.replace(1)
+	w.exits(rival, 2*time.Minute, "entry 2 is h3 here, but h1 has that place")
+	if w.awaitTraining(); all[1].exited {
+		w.fail("the holder has ended")
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	w := newWorld(t, 1, 3)
+	w.start(w.list, 0)
+	w.pass(time.Second)
+	w.exits(w.start(List{"h0", "h1", "x"}, 1), 2*findWithin, "the lists differ: entry 3 is x here and h2 on h0")
+	w.start(w.list, 1)
+	w.start(w.list, 2)
+	w.awaitTraining()
+	w.exits(w.start(List{"h0", "h1", "h2", "x"}, 3), 2*time.Second, "the lists differ: entry 4 is x here and missing")
+	w.exits(w.start(List{"h0", "h1", "x"}, 2), 4*time.Second, "h2 has that place")
+	w.awaitTraining()
+}
+
+func TestTwoSignalsAmongTheBrokers(t *testing.T) {
+	for flag, want := range map[bool]string{false: noError, true: "has waited for the step timeout of 5m0s for h1 and h2"} {
+		w := newWorld(t, 1, 4)
+		w.config.UntilFinished = flag
+		all := w.startAll()
+		w.awaitTraining()
+		w.signal(all[1])
+		w.signal(all[2])
+		w.exits(all[0], 6*time.Minute, want)
+		if w.job != Stopped || flag != (w.now > 5*time.Minute) || !flag && !all[0].own.Interrupted {
+			w.fail("with the flag %v the job is %q", flag, w.job)
+		}
+	}
+}
+
+func TestMachineSleepsThroughAStop(t *testing.T) {
+	w, all := training(t, 4)
+	w.freeze(all[3], 20*time.Second)
+	w.signal(all[1])
+	w.signal(all[2])
+	w.pass(30 * time.Second)
+	for place := 1; place <= 2; place++ {
+		w.start(w.list, place).update(func(s *State) { s.Fresh = true }) // The scheduler repeats the first command.
+	}
+	w.awaitTraining()
+}
+
+func TestEvictedMachineReturnsAfterTheEnd(t *testing.T) {
+	for finishedIn, want := range map[int64]string{9: "the job has finished", 1: "the job is unfinished"} {
+		w := newWorld(t, 1, 3)
+		l := w.start(w.list, 0)
+		l.cfg.Notes = map[int]Note{0: {Plan: Plan{Size: 3}, End: Stopped, Term: 5}, 1: {End: Finished, Term: finishedIn}}
+		w.exits(l, 6*time.Minute, want)
+	}
+}
+
+// disturb draws one event, during which some pairs of machines may be cut off from each other.
+func (w *world) disturb() {
+	places := w.draw.Perm(len(w.list))
+	first, second := w.at(places[0]), w.at(places[1])
+	event := w.draw.IntN(7)
+	if event == 0 {
+		w.shiftList(places[0])
+		return
+	}
+	hosts := append(slices.Clone(w.list), fmt.Sprint("h", len(w.skews)))
+	for range w.draw.IntN(2) * w.draw.IntN(5) {
+		w.cut(hosts[w.draw.IntN(len(hosts))], hosts[w.draw.IntN(len(hosts))], w.upTo(25*time.Second))
+	}
+	w.pass(w.upTo(10 * time.Second))
+	switch event {
+	case 1: // The machine may only be cut off, or not even that.
+		w.replace(places[0])
+	case 2:
+		w.freeze(first, w.upTo(25*time.Second))
+		w.replace(places[0])
+	case 3:
+		w.kill(first)
+	case 4:
+		w.losePower(first)
+		w.losePower(second)
+		w.replace(places[0])
+		if w.shared || !first.cfg.HasBroker() || !second.cfg.HasBroker() { // Otherwise the store would be lost.
+			w.replace(places[1])
+		}
+	case 5:
+		w.signal(first)
+		w.replace(places[0])
+	case 6:
+		w.signal(first)
+		w.pass(w.upTo(3 * time.Second))
+		w.signal(second)
+	}
+}
+
+// shiftList ends all launchers, strikes a machine from the list, appends a new one, and starts them all.
+func (w *world) shiftList(place int) {
+	for _, l := range w.launchers {
+		w.signal(l)
+	}
+	w.await("the end of all", time.Minute, func() bool { return len(w.launchers) == 0 })
+	w.list = append(slices.Delete(w.list, place, place+1), w.newHost())
+	w.startAll()
+}
+
+// recover starts the launcher of each empty place again, as a scheduler does, until all faults are over and all train.
+func (w *world) recover() {
+	calm := w.now + 26*time.Second
+	known := slices.Clone(w.launchers)
+	w.await("all machines to train", 3*time.Minute, func() bool {
+		for _, l := range known {
+			if l.exited && !l.signalled && l.status.Duty == Exit && (l.status.Cause == nil || errors.Is(l.status.Cause, ErrOthersEnded)) {
+				w.fail("%s has ended with status 0", l.host)
+			}
+		}
+		place := w.draw.IntN(len(w.list))
+		if l := w.at(place); l == nil && w.draw.IntN(10) == 0 {
+			known = append(known, w.start(w.list, place))
+		} else if l != nil && w.find(func(x *launcher) bool { return x.host == w.list[place] }) == nil {
+			w.list[place] = l.host // The newcomer was refused.
+		}
+		return w.now > calm && w.trains()
+	})
+	w.list = slices.Clone(w.launchers[0].hosts)
+}
+
+func playSeeds(t *testing.T, from, to uint64) {
+	for seed := from; seed < to; seed++ {
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			w := newWorld(t, seed, 3+int(seed%4))
+			w.shared = w.draw.IntN(2) == 0
+			w.startAll()
+			w.awaitTraining()
+			for range 4 {
+				w.disturb()
+				w.recover()
+			}
+			w.job = []End{Finished, Stopped}[w.draw.IntN(2)] // The latter is `tributary stop`.
+			for _, l := range w.launchers {
+				w.exits(l, 10*time.Second, noError)
+			}
+		})
+	}
+}
+
+func TestSeededSchedules(t *testing.T) { playSeeds(t, 0, 100) }
+
+func TestMoreSeededSchedules(t *testing.T) {
+	tier.Long(t)
+	playSeeds(t, 100, 3000)
+}
+
+// FuzzMessages checks that no greeting and no message makes a launcher panic.
+func FuzzMessages(f *testing.F) {
+	f.Add(`{"List":["a","b","c"],"Name":"b"}`, `{"Report":{"Phase":"training","Term":5},"Vote":"granted","States":{"1":{"Phase":"meeting"},"7":{}}}`)
+	f.Add(`{"List":["a","x","c"],"Name":"x","Runs":true,"Holders":[{"Host":"y","Term":2}]}`, `{"Vote":"denied"}`)
+	f.Fuzz(func(t *testing.T, greeting, text string) {
+		var h hello
+		var m message
+		if json.Unmarshal([]byte(greeting), &h) != nil || json.Unmarshal([]byte(text), &m) != nil {
+			return
+		}
+		a := newAgreement(Config{Machine: Machine{List: List{"a", "b", "c"}}}, State{Started: 1})
+		a.accept(0)
+		a.tick(0)
+		for _, l := range slices.Clone(a.open) {
+			a.receive(l, message{Hello: &h}, 0)
+			a.receive(l, m, 0)
+		}
+		if a.tick(time.Second); len(a.status.Hosts) != 3 || a.status.Hosts[0] != "a" {
+			t.Errorf("the hosts are %v", a.status.Hosts)
+		}
+	})
+}

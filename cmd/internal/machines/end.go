@@ -1,0 +1,87 @@
+package machines
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// whileRunning returns the duty of a launcher that has a plan, and has not stopped the jobs yet.
+func (a *agreement) whileRunning() (Duty, error) {
+	v := a.view
+	if !a.own.Interrupted && v.Any(func(s State) bool { return s.Interrupted }) {
+		a.update(func(s *State) { s.Interrupted = true })
+	}
+	missedStop := a.own.missedStop(v.stoppedTerm())
+	switch shared := a.sharedError(); {
+	case missedStop && a.phase == Leaving:
+		return Exit, nil
+	case missedStop:
+		return Return, nil
+	case a.status.Duty == Stop:
+		return Stop, a.status.Cause
+	case a.phase == Leaving:
+		return a.whileLeaving()
+	case shared != nil && a.own.In(Starting, Ready):
+		return Exit, shared
+	case a.phase != Starting:
+		return a.whileStaying()
+	case a.own.Interrupted && a.cfg.UntilFinished:
+		return Return, nil
+	case v.Any(State.Ends):
+		return Exit, ErrOthersEnded
+	}
+	return Work, nil
+}
+
+func (a *agreement) sharedError() error { return a.view.SharedError(a.cfg.Place) }
+
+// whileStaying returns the duty of a launcher whose broker and server are up.
+func (a *agreement) whileStaying() (Duty, error) {
+	v, cutOff := a.view, a.now-a.hadMajority
+	seesAll := cutOff == 0 || cutOff > a.cfg.Wait // Without a majority, it may be cut off from machines that still train.
+	switch {
+	case v.Any(State.stopsRun):
+		return Stop, nil
+	case a.phase == Training:
+	case v.Any(State.Ends), v.ScriptsEnded() && seesAll:
+		return Stop, nil
+	case a.cfg.Limit > 0 && cutOff > a.cfg.Limit:
+		return Exit, fmt.Errorf("this machine has reached no majority of the brokers for %v", a.cfg.Limit)
+	}
+	return Work, nil
+}
+
+// whileLeaving returns the duty of a launcher that got a signal. If the job cannot continue without it, the run stops.
+func (a *agreement) whileLeaving() (Duty, error) {
+	if a.now-a.entered < spread { // A scheduler signals all machines at once.
+		return Wait, nil
+	}
+	why := a.view.whyStop(a.hosts, a.cfg.Place)
+	if why == "" {
+		return HandOver, nil
+	}
+	endsAnyway := a.view.Any(State.Ends)
+	a.update(func(s *State) {
+		s.Stops = true
+		s.Interrupted = s.Interrupted || !endsAnyway
+	})
+	return Stop, errors.New(why)
+}
+
+// whileClosing keeps a launcher until no other needs its broker and its server.
+func (a *agreement) whileClosing() Duty {
+	resumed := func(s State) bool { return s.StoppedTerm >= a.own.Term }
+	busy := a.view.Where(func(s State) bool { return !s.In(Absent, Meeting, Closing) })
+	if busy = slices.DeleteFunc(busy, func(place int) bool { return resumed(a.view[place]) }); len(busy) > 0 {
+		a.status.Awaited = a.hosts.Names(busy) + " to end"
+		a.undecided = a.now
+	}
+	switch {
+	case a.now-a.undecided < spread/2: // The others must learn this launcher's last state.
+		return Wait
+	case a.own.Resumes:
+		return Return
+	}
+	return Exit
+}

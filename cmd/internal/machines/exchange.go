@@ -1,0 +1,280 @@
+package machines
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"time"
+)
+
+const (
+	// redialAfter is the pause before a launcher that waits for its start dials a relay again. Others pause for pingEvery.
+	redialAfter = 200 * time.Millisecond
+	// findWithin is the time in which a new launcher finds those that have started, if there are any.
+	findWithin = 3 * time.Second
+)
+
+// exchange is the part of an [agreement] that learns the states of the other launchers. It needs no broker, so it works
+// before the brokers have a majority and after they have lost it. Each launcher reports to the machines with brokers,
+// whose [relay] passes all states on.
+type exchange struct {
+	links
+	cfg      Config
+	own      State
+	holders  holders
+	contacts []contact // by the place of the relay
+	relay    relay
+	disputes disputes
+
+	heardOfRun time.Duration // when a launcher that has started was last seen
+	lookUpAt   time.Duration
+	lookUps    int
+
+	// These fields follow from the others. The slices are replaced, never modified.
+	stale bool
+	view  View
+	hosts List
+}
+
+// contact is what a launcher has from one relay.
+type contact struct {
+	link     *link // nil between two attempts
+	host     string
+	dialAt   time.Duration
+	err      error // why the last link has ended
+	reported int   // the value of [State.Changes] that the relay has
+	vote     vote
+	states   View // nil until the relay has answered
+}
+
+func newExchange(cfg Config, own State) exchange {
+	x := exchange{cfg: cfg, own: own, holders: holdersOf(cfg.List), contacts: make([]contact, cfg.List.Brokers()),
+		lookUpAt: pingEvery, stale: true}
+	if cfg.HasBroker() {
+		x.relay = newRelay(len(cfg.List))
+	}
+	return x
+}
+
+// update changes this launcher's state.
+func (x *exchange) update(change func(*State)) {
+	change(&x.own)
+	x.own.Changes++
+	x.stale = true
+}
+
+// accept returns the link for a connection that another launcher has made.
+func (x *exchange) accept(now time.Duration) *link {
+	x.now = now
+	l := x.add(link{purpose: inbound})
+	x.sendHello(l)
+	return l
+}
+
+// disconnect ends a link for the given reason.
+func (x *exchange) disconnect(l *link, why error, now time.Duration) {
+	x.now = now
+	if l.closed {
+		return
+	}
+	x.close(l)
+	if l.purpose != toRelay {
+		return
+	}
+	pause := pingEvery
+	if x.own.Phase == Meeting {
+		pause = redialAfter
+	}
+	x.contacts[l.place] = contact{host: l.host, err: why, dialAt: l.opened + pause}
+	x.stale = true
+}
+
+// receive handles a message.
+func (x *exchange) receive(l *link, m message, now time.Duration) {
+	x.now = now
+	if x.isSilent(l) { // This machine was suspended, and the message is old.
+		x.disconnect(l, os.ErrDeadlineExceeded, now)
+	}
+	l.heard = now
+	switch {
+	case l.closed:
+	case m.Hello != nil:
+		x.greet(l, *m.Hello)
+	case l.purpose == inbound && m.Report != nil:
+		x.relay.report(l, *m.Report)
+	case l.purpose == toRelay && m.Vote != "":
+		x.noteAnswer(&x.contacts[l.place], m)
+	}
+}
+
+func (x *exchange) noteAnswer(c *contact, m message) {
+	if c.states == nil {
+		c.states = make(View, len(x.holders))
+	}
+	c.vote = m.Vote
+	c.err = nil
+	for place, s := range m.States {
+		if place >= 0 && place < len(c.states) {
+			c.states[place] = s
+			x.learn(place, s.holder())
+		}
+	}
+	x.stale = true
+}
+
+func (x *exchange) learn(place int, h holder) {
+	x.holders.learn(place, h)
+	x.stale = true
+}
+
+func (x *exchange) hello() hello {
+	h := hello{Release: x.cfg.Release, List: x.cfg.List, Name: x.cfg.Name(), Job: x.cfg.Job, Age: x.now, Ends: x.own.Ends()}
+	h.Runs = x.own.hasStarted() || x.view.Any(func(s State) bool { return s.hasStarted() && !s.Ends() })
+	if h.Runs {
+		h.Holders = slices.Clone(x.holders)
+	}
+	return h
+}
+
+func (x *exchange) sendHello(l *link) {
+	h := x.hello()
+	h.LooksUp = l.purpose == toLookUp
+	x.send(l, message{Hello: &h})
+}
+
+// greet compares this launcher with the one at the other end of l.
+func (x *exchange) greet(l *link, other hello) {
+	own := x.hello()
+	err := own.difference(other)
+	if err == nil && len(other.Holders) == len(x.holders) {
+		x.heardOfRun = x.now
+		for place, h := range other.Holders {
+			x.learn(place, h)
+		}
+	}
+	place := slices.Index(other.List, other.Name)
+	switch {
+	case l.purpose == toLookUp || other.LooksUp:
+		x.close(l)
+	case err != nil:
+		x.disputes.add(own, other, err, x.now)
+		x.disconnect(l, err, x.now)
+	case place < 0, l.purpose == toRelay && place != l.place, l.purpose == inbound && !x.cfg.HasBroker():
+		x.disconnect(l, fmt.Errorf("the name %s leads to another of the machines", l.host), x.now)
+	default:
+		l.greeted = true
+		l.place = place
+	}
+}
+
+// expire ends silent links, and brings the view up to date.
+func (x *exchange) expire(now time.Duration) {
+	x.now = now
+	for _, l := range slices.Clone(x.open) {
+		if x.isSilent(l) {
+			x.disconnect(l, os.ErrDeadlineExceeded, now)
+		}
+	}
+	x.refresh()
+	switch {
+	case x.view.Any(State.hasStarted):
+		x.heardOfRun = now
+		x.disputes.dropLists()
+	case now-x.heardOfRun > findWithin && x.holders.latestTerm() > 0: // That launch has ended, so the list counts again.
+		x.holders = holdersOf(x.cfg.List)
+		x.stale = true
+		x.refresh()
+	}
+	x.disputes.settle(now)
+}
+
+// refresh combines the relays' states.
+func (x *exchange) refresh() {
+	if !x.stale {
+		return
+	}
+	view, reached := make(View, len(x.holders)), 0
+	for _, c := range x.contacts {
+		if c.vote == granted {
+			reached++
+		}
+		for place, s := range c.states {
+			if s.compare(view[place]) > 0 && !s.Locked && !x.holders.replaced(place, s) {
+				view[place] = s
+			}
+		}
+	}
+	if reached != x.own.Reached {
+		x.update(func(s *State) { s.Reached = reached })
+	}
+	view[x.cfg.Place] = x.own
+	x.hosts = make(List, len(view))
+	stopped := view.stoppedTerm()
+	for place, s := range view {
+		x.hosts[place] = x.holders[place].Host
+		if s.isPresent() {
+			x.hosts[place] = s.Host
+		}
+		if place != x.cfg.Place && s.missedStop(stopped) {
+			view[place] = State{}
+		}
+	}
+	x.view = view
+	x.stale = false
+}
+
+// transmit returns the actions that keep this launcher connected, and tell the others what has changed.
+func (x *exchange) transmit() []action {
+	for place := range x.contacts {
+		x.report(place)
+	}
+	x.lookUp()
+	x.relay.publish(&x.links, x.holders)
+	return x.flush()
+}
+
+// report dials the current machine at a broker's place, or sends it this launcher's state if that has changed.
+func (x *exchange) report(place int) {
+	c, host := &x.contacts[place], x.hosts[place]
+	if c.link != nil && c.host != host {
+		x.disconnect(c.link, nil, x.now)
+	}
+	switch {
+	case c.link == nil && (x.now >= c.dialAt || c.host != host):
+		c.host = host
+		c.link = x.dial(link{purpose: toRelay, host: host, place: place}, x.probes(place))
+		x.sendHello(c.link)
+	case c.link != nil && c.link.greeted && c.reported != x.own.Changes:
+		state := x.own
+		c.reported = state.Changes
+		x.send(c.link, message{Report: &state})
+	}
+}
+
+// probes returns the ports of the broker at a place that this launcher checks before its first start.
+func (x *exchange) probes(place int) []int {
+	switch {
+	case place == x.cfg.Place || x.own.hasStarted():
+		return nil
+	case x.cfg.HasBroker():
+		return []int{BrokerPort, RoutePort}
+	}
+	return []int{BrokerPort}
+}
+
+// lookUp asks one machine after another for the current hosts while this launcher reaches no majority of the relays.
+// Their machines may all have been replaced.
+func (x *exchange) lookUp() {
+	if x.own.Reached >= x.cfg.List.Majority() || x.now < x.lookUpAt {
+		return
+	}
+	x.lookUpAt = x.now + pingEvery
+	dialled := x.hosts[:len(x.contacts)]
+	others := slices.DeleteFunc(slices.Concat(x.cfg.Notes[x.cfg.Place].hostsFor(x.cfg.List), x.hosts), func(host string) bool {
+		return host == x.cfg.Name() || slices.Contains(dialled, host)
+	})
+	if len(others) > 0 {
+		x.sendHello(x.dial(link{purpose: toLookUp, host: others[x.lookUps%len(others)]}, nil))
+		x.lookUps++
+	}
+}

@@ -1,0 +1,49 @@
+package machines
+
+import "cmp"
+
+// holder names the machine that has last started at a place.
+type holder struct {
+	Host string
+	Term int64 // See [State.Term]. It is 0 if Host is only the entry of this launcher's list.
+}
+
+func (h holder) follows(other holder) bool {
+	return h.Term > 0 && cmp.Or(cmp.Compare(h.Term, other.Term), cmp.Compare(h.Host, other.Host)) > 0
+}
+
+// holders has the latest known holder of each place. Launchers merge what they hear, and the higher term wins.
+type holders []holder
+
+func holdersOf(l List) holders {
+	all := make(holders, len(l))
+	for place, host := range l {
+		all[place].Host = host
+	}
+	return all
+}
+
+func (all holders) learn(place int, h holder) {
+	if h.follows(all[place]) {
+		all[place] = h
+	}
+}
+
+// replaced reports whether the launcher with state s has held the place, and another machine has taken it since.
+func (all holders) replaced(place int, s State) bool {
+	return s.hasStarted() && all[place].follows(s.holder())
+}
+
+// continues reports whether the launcher with state s has the address or the folder of the place's holder. The ports or
+// the locks then show that no earlier launcher is left.
+func (all holders) continues(place int, s State) bool {
+	h := all[place]
+	return h.Term > 0 && h.Host == s.Host || s.Holds.Store && s.Holds.Term >= h.Term
+}
+
+func (all holders) latestTerm() (term int64) {
+	for _, h := range all {
+		term = max(term, h.Term)
+	}
+	return term
+}

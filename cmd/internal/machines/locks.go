@@ -1,0 +1,68 @@
+package machines
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"tributary/cmd/internal/rundir"
+)
+
+// Locks keeps a second launcher of a place, and any run without a list, out of a folder.
+type Locks struct {
+	folder       Folder
+	place, whole *flock.Flock
+}
+
+// Locks returns the locks of the machine's place, none of which is taken yet.
+func (f Folder) Locks() *Locks {
+	return &Locks{folder: f, place: flock.New(filepath.Join(f.Launcher(), rundir.LockFile)), whole: flock.New(filepath.Join(f.Dir, rundir.LockFile))}
+}
+
+// Reserve locks the place if the folder has it, and creates nothing. It returns the path of a lock of the place that
+// another process holds, or "". On NFS, the locks of a dead machine last until their lease ends.
+func (l *Locks) Reserve() (held string) {
+	f := l.folder
+	if !rundir.Exists(l.place.Path()) {
+		return ""
+	}
+	if mine, err := l.place.TryLock(); !mine && err == nil { // Take reports errors.
+		return l.place.Path()
+	}
+	for _, path := range []string{filepath.Join(f.Server(), rundir.LockFile), filepath.Join(f.Broker(), "broker.lock")} {
+		probe := flock.New(path, flock.SetFlag(os.O_RDONLY))
+		free, err := probe.TryRLock()
+		probe.Close() // It only unlocks.
+		if !free && err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// Take creates the launcher's folder, and takes the locks that it does not hold yet.
+func (l *Locks) Take() error {
+	if _, err := rundir.MakeDir(l.folder.Launcher(), ""); err != nil {
+		return err
+	}
+	const retry = 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second) // Commands take the locks for an instant.
+	defer cancel()
+	if _, err := l.place.TryLockContext(ctx, retry); errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("another process is using %s: was the command started twice?", l.folder.Launcher())
+	} else if err != nil {
+		return fmt.Errorf("folder %s cannot be locked: %w; choose a folder on a local disk", l.folder.Launcher(), err)
+	}
+	if locked, _ := l.whole.TryRLockContext(ctx, retry); !locked {
+		return fmt.Errorf("another process is using %s: wait for its end", l.folder.Dir)
+	}
+	return nil
+}
+
+// Release frees the locks.
+func (l *Locks) Release() error { return errors.Join(l.whole.Unlock(), l.place.Unlock()) }
