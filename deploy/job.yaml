@@ -1,0 +1,55 @@
+# One training script on four pods, as `tributary run --machines` runs it. The Job finishes although pods are evicted.
+# Build an image with your train.py and the package tributary, and put its name below.
+#
+#     tributary keys keys --address train-0.train:24222,train-1.train:24222,train-2.train:24222
+#     kubectl create secret generic train-keys --from-file=keys/broker --from-file=keys/operator.creds
+#     kubectl apply -f deploy/job.yaml
+#
+# For another number of pods, change completions, parallelism and --machines.
+
+apiVersion: v1
+kind: Service
+metadata: {name: train}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {job-name: train}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: train}
+spec:
+  accessModes: [ReadWriteMany] # The file system must support locks.
+  resources: {requests: {storage: 10Gi}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: train}
+spec:
+  completionMode: Indexed
+  completions: 4
+  parallelism: 4
+  podFailurePolicy: # Evictions do not count towards backoffLimit.
+    rules: [{action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}]
+  template:
+    spec:
+      subdomain: train
+      restartPolicy: Never
+      terminationGracePeriodSeconds: 120 # for a checkpoint
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: train
+          image: train
+          imagePullPolicy: IfNotPresent
+          command: [tributary]
+          args: [run, "--machines=train-0.train,train-1.train,train-2.train,train-3.train", --until-finished, --wait=5m, --dir=/data, train.py]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: keys, mountPath: /data/keys/broker}
+            - {name: keys, mountPath: /data/keys/operator.creds, subPath: operator.creds}
+      volumes:
+        - {name: data, persistentVolumeClaim: {claimName: train}}
+        - {name: keys, secret: {secretName: train-keys, defaultMode: 0440}}
