@@ -162,6 +162,9 @@ func (p *pushes) begin(c Contribution, prefix int) error {
 	if err := p.validator.checkEmbeddings(x); err != nil {
 		return err
 	}
+	if !c.Null {
+		p.validator.drops.note(c.Rank, x.Null)
+	}
 	x.roles = p.plan.Roles(c.Step)
 	for _, ro := range x.roles {
 		x.tensors = append(x.tensors, x.tensor(ro))

@@ -136,6 +136,7 @@ func (s *Seat) Pull(ctx context.Context) (work Work, err error) {
 func (s *Seat) Push(ctx context.Context, c Contribution) error {
 	return s.send(ctx, func() ([]Out, error) {
 		s.timer.Pushed(c.Rank, s.w.now())
+		defer s.w.warnOfDrops(s)
 		return s.shared.state.push(s.state, c, s.w.now())
 	})
 }

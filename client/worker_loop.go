@@ -108,6 +108,7 @@ func (w *Worker) route(o *Out) (conn comm.Conn, subject string) {
 }
 
 func (w *Worker) send(outs []Out) {
+	w.warnOfDrops(nil)
 	if w.ses.learner != nil {
 		w.queue(outs)
 		return
