@@ -241,6 +241,12 @@ func (e *scriptError) isRefusal() bool {
 // killAfter is how long a script may take to end after SIGTERM.
 const killAfter = 15 * time.Second
 
+// wasCutShort reports whether a process's error says that a signal or a timeout has ended it.
+func wasCutShort(err error) bool {
+	exit := new(exec.ExitError)
+	return errors.As(err, &exit) && !exit.Exited() || errors.As(err, new(stepTimeout))
+}
+
 // runOnce runs one copy of the script until it exits, times out or ctx is canceled, then kills what is left of it.
 func (l *launcher) runOnce(ctx context.Context, p *process, command, env []string) error {
 	env = append(env, p.begin()...)
@@ -253,11 +259,16 @@ func (l *launcher) runOnce(ctx context.Context, p *process, command, env []strin
 	stderr, errErr := l.out.capture(l.out.stderr, prefix)
 	if err = errors.Join(outErr, errErr); err == nil {
 		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-		cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = env, stdout.pipe, stderr.pipe, group.Member()
+		cmd.Env, cmd.Stdout, cmd.Stderr = env, stdout.pipe, stderr.pipe
+		group.Add(cmd)
 		cmd.Cancel, cmd.WaitDelay = group.Terminate, killAfter
 		err = p.run(cmd)
 	}
-	group.Kill()
+	if !p.python && wasCutShort(err) { // It may be a launcher such as torchrun, whose scripts would keep their GPUs.
+		group.KillAll()
+	} else {
+		group.Kill()
+	}
 	stdout.finish()
 	if exception := stderr.finish(); err != nil && exception != "" && !errors.As(err, new(stepTimeout)) {
 		return &scriptError{err, exception}

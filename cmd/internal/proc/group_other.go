@@ -4,6 +4,7 @@ package proc
 
 import (
 	"errors"
+	"os/exec"
 	"syscall"
 	"time"
 )
@@ -22,11 +23,14 @@ func NewProcessGroup() (*ProcessGroup, error) {
 	return nil, errors.New("scripts run on Linux and macOS: use the Windows Subsystem for Linux")
 }
 
-// Member returns the attributes that start a child in the group.
-func (*ProcessGroup) Member() *syscall.SysProcAttr { return nil }
+// Add makes a command start in the group.
+func (*ProcessGroup) Add(*exec.Cmd) {}
 
 // Terminate sends SIGTERM to all processes in the group.
 func (*ProcessGroup) Terminate() error { return nil }
 
 // Kill kills all processes in the group, including its leader.
 func (*ProcessGroup) Kill() {}
+
+// KillAll also kills the descendants that have left the group.
+func (*ProcessGroup) KillAll() {}

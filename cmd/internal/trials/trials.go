@@ -150,7 +150,8 @@ func (r *Runner) execute(ctx context.Context, t *search.Trial) (result, error) {
 
 	words := t.Arguments(r.command)
 	cmd := exec.CommandContext(limited, words[0], words[1:]...)
-	cmd.Env, cmd.SysProcAttr, cmd.Stdout, cmd.Stderr = environment(t), group.Member(), out, out
+	cmd.Env, cmd.Stdout, cmd.Stderr = environment(t), out, out
+	group.Add(cmd)
 	cmd.Cancel, cmd.WaitDelay = group.Terminate, 3*time.Second
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
