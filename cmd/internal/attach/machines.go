@@ -90,6 +90,9 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	if s.CanCheckpointAnyStep() && !q.namesCheckpoints() {
 		s.Checkpoint.After = job.Duration(5 * time.Minute) // The default of 100 steps can be an hour's work.
 	}
+	if s.CanCheckpointWhileTraining() && !q.names("checkpoint") {
+		s.Checkpoint.Extra = true // Every machine has a server, so every loss is a rollback.
+	}
 	if m.Bundle > 1 && !q.names("bundle") {
 		if why := s.WhyNoBundle(m.Bundle); why == "" {
 			s.Bundle = m.Bundle

@@ -48,6 +48,9 @@ func TestNewJobOfMachines(t *testing.T) {
 		if timed := rec.Spec.Checkpoint.After > 0; timed == q.names("checkpoint", "every") {
 			t.Errorf("%s: checkpoint.after is %v", c.fields, rec.Spec.Checkpoint.After)
 		}
+		if want := !q.names("checkpoint") && !q.names("staleness"); rec.Spec.Checkpoint.Extra != want {
+			t.Errorf("%s: checkpoint.extra is not %v", c.fields, want)
+		}
 		if spec, err = inheritRanks(spec, rec.Spec, q); err != nil {
 			t.Fatal(err)
 		}
