@@ -155,9 +155,17 @@ func (t *transfers) admit(request *wire.Header) {
 	o := &t.job.node.opts
 	var token []byte
 	if o.Grant != nil {
-		token = []byte(o.Grant(direct.AccessRequest{Job: t.job.rec.Name, Name: request.Worker, Server: true, Session: request.Seq}))
+		token = []byte(t.job.grant(direct.AccessRequest{Name: request.Worker, Server: true, Session: request.Seq}))
 	}
 	t.send(o.Data, request.Worker, wire.Header{Kind: wire.Address, Seq: request.Seq, Text: o.Direct}, token)
+}
+
+// grant returns an access token for this job. Even on a trusted network, TLS protects the updates of registered clients,
+// and the key that a private job's shard sends to its backup.
+func (r *jobRun) grant(request direct.AccessRequest) string {
+	request.Job = r.rec.Name
+	request.Plain = !r.pipe.HasRegisteredClients() && r.pipe.Privacy == nil
+	return r.node.opts.Grant(request)
 }
 
 // direct returns the route's direct connection, or nil if it has none or has lost it.

@@ -226,7 +226,7 @@ func (d *hostDriver) tellAddress(k int, first uint64, m *wire.Message) {
 		Ranks: uint32(r.pipe.Workers)}
 	var token []byte
 	if o.Grant != nil {
-		token = []byte(o.Grant(direct.AccessRequest{Job: name, Name: m.Worker, Session: m.Seq}))
+		token = []byte(r.grant(direct.AccessRequest{Name: m.Worker, Session: m.Seq}))
 	} else if o.Access != nil {
 		token = []byte(o.Access(name, m.Worker))
 	}

@@ -3,6 +3,7 @@ package direct
 import (
 	"crypto/rand"
 	"crypto/subtle"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,6 +31,8 @@ type AccessRequest struct {
 	// Session is a number that the sender chooses. Each session has its own token, so the holder of renewed credentials
 	// does not keep alive the token of a revoked process with the same name.
 	Session uint64
+	// Plain is true if the job allows connections without TLS; see [EndpointOptions.TrustedNetwork].
+	Plain bool
 }
 
 // Grant is like [Endpoint.Admit] for a session of a worker or of another server.
@@ -37,7 +40,10 @@ func (e *Endpoint) Grant(r AccessRequest) (token string) {
 	if r.Server {
 		r.Job += filesSuffix
 	}
-	return e.passes.confirm(session{member{r.Job, r.Name}, r.Session}, time.Now())
+	if e.opts.TrustedNetwork && !r.Plain {
+		e.passes.revokePlain(r.Job)
+	}
+	return e.passes.confirm(session{member{r.Job, r.Name}, r.Session, r.Plain && e.opts.TrustedNetwork}, time.Now())
 }
 
 // AsServer returns the identity of a server that presents a token from [Endpoint.Grant]. The server's name is who.Name.
@@ -66,6 +72,7 @@ func (m member) may(publish bool, subject string) bool {
 type session struct {
 	member
 	number uint64
+	plain  bool // The token is also valid without TLS.
 }
 
 // passes holds the access tokens that an endpoint has issued.
@@ -99,6 +106,9 @@ func (p *passes) confirm(m session, now time.Time) string {
 	s := p.members[m]
 	if s == nil || !p.freshLocked(s, now) {
 		s = &pass{token: strconv.FormatUint(m.number, 36) + "-" + rand.Text()}
+		if m.plain {
+			s.token += plainSuffix
+		}
 		if p.members == nil {
 			p.members = map[session]*pass{}
 		}
@@ -107,6 +117,13 @@ func (p *passes) confirm(m session, now time.Time) string {
 	s.heard = now
 	p.count.Store(uint32(len(p.members)))
 	return s.token
+}
+
+// revokePlain removes a job's tokens that are valid without TLS. A deleted job of the same name may have left some.
+func (p *passes) revokePlain(job string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.members, func(s session, _ *pass) bool { return s.plain && s.job == job })
 }
 
 // deadline returns the end of a client's timeout t that starts now.
@@ -120,7 +137,7 @@ func (p *passes) holds(m member, token string, now time.Time) bool {
 	defer p.mu.Unlock()
 	prefix, _, _ := strings.Cut(token, "-")
 	number, _ := strconv.ParseUint(prefix, 36, 64) // a malformed token fails the comparison
-	s := p.members[session{m, number}]
+	s := p.members[session{m, number, allowsPlain(token)}]
 	return s != nil && subtle.ConstantTimeCompare([]byte(s.token), []byte(token)) == 1 && p.freshLocked(s, now)
 }
 

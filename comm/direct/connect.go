@@ -97,7 +97,7 @@ func (r *Router) use(ctx context.Context, n *node, c *Conn, addr string) {
 	r.mu.Unlock()
 	// The endpoint must register the subscriptions before it receives any request.
 	if err := c.Flush(ctx); err == nil {
-		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near())
+		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near(), "tls", c.encrypted())
 		r.mu.Lock()
 		n.conn, n.failed, n.reason = c, false, ""
 		r.mu.Unlock()

@@ -16,6 +16,6 @@ func Probe(ctx context.Context, addr string) (secure bool, err error) {
 		return false, err
 	}
 	defer nc.Close() // nothing was sent
-	_, _, err = meet(ctx, nc, id, certificate, false, dialTimeout)
+	_, _, err = meet(ctx, nc, id, certificate, Client{}, dialTimeout)
 	return certificate != "", err
 }

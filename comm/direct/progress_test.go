@@ -52,7 +52,7 @@ func connectSlowly(t *testing.T, rate int, secure bool) (*Endpoint, net.Conn, ch
 		worker.Close()
 		<-time.After(time.Minute) // lets the link end
 	})
-	nc, _, err := meet(t.Context(), worker, "", certificate, secure, time.Minute)
+	nc, _, err := meet(t.Context(), worker, "", certificate, Client{TLS: secure}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

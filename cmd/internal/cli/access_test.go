@@ -103,7 +103,7 @@ func TestBrokerJudges(t *testing.T) {
 	node := must[*Link](t)(asServer.Connect(t.Context(), "ps-1", log))
 	defer node.Close()
 	far := node.Data
-	e, address, err := node.Listen("127.0.0.1:0", asServer, log)
+	e, address, err := node.Listen("127.0.0.1:0", asServer, Trust{}, log)
 	if err != nil {
 		t.Fatal(err)
 	}

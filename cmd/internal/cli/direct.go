@@ -39,10 +39,11 @@ func (b Broker) credentials() (direct.Credentials, error) {
 	return c, nil
 }
 
-// Direct holds the flag that selects the transport between workers and parameter servers. Workers and servers both
-// accept the flag, so that one environment variable can configure all processes.
+// Direct holds the flags that select the transport between workers and parameter servers. Workers and servers both
+// accept them, so that one environment variable can configure all processes.
 type Direct struct {
 	Direct string `help:"Connection between workers and parameter servers: shared memory on one host and TCP otherwise, TCP always, or (off) through the broker." enum:"shared,tcp,off" default:"shared" placeholder:"shared|tcp|off"`
+	Trust
 
 	launcherLog string // the log file of a launcher that holds the worker itself
 }
@@ -57,13 +58,14 @@ func (d Direct) Connect(ctx context.Context, b Broker, name string, log *slog.Lo
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+	d.WarnOfTrust(log)
 	l.Data = direct.NewRouter(l.Data, who, log)
 	return l, nil
 }
 
 func (d Direct) client(l *Link, b Broker, name string) (direct.Client, error) {
 	who, err := b.credentials()
-	return direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: l.secure()}, err
+	return direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: l.secure(), TrustedNetwork: d.TrustedNetwork}, err
 }
 
 // Dialer returns the function with which a server connects to another server without going through the broker. If that
@@ -100,12 +102,12 @@ func (l *Link) secure() bool {
 
 // Listen opens an endpoint at addr through which workers reach this server without the broker, and makes l.Data use
 // that endpoint too. It returns the address to which workers connect.
-func (l *Link) Listen(addr string, b Broker, log *slog.Logger) (e *direct.Endpoint, address string, err error) {
+func (l *Link) Listen(addr string, b Broker, t Trust, log *slog.Logger) (e *direct.Endpoint, address string, err error) {
 	host := ""
 	if ip, err := l.NATS().GetClientIP(); err == nil { // Other machines can probably reach the address that the broker sees.
 		host = ip.String()
 	}
-	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log}
+	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log, TrustedNetwork: t.TrustedNetwork}
 	if o.Credentials, err = b.credentials(); err != nil {
 		return nil, "", err
 	}

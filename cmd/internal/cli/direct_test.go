@@ -55,7 +55,7 @@ func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	e, address, err := node.Listen("127.0.0.1:0", b, log)
+	e, address, err := node.Listen("127.0.0.1:0", b, Trust{}, log)
 	if err != nil {
 		t.Fatal(err)
 	}

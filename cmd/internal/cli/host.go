@@ -48,6 +48,7 @@ func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...a
 		c := WorkerAttach{Direct: access.Direct, Broker: access.Broker}
 		c.Token, c.GossipKey = Secret(access.Token), Secret(access.GossipKey)
 		c.launcherLog = machines.Log
+		c.warned = true
 		if access.Listed {
 			c.NATS = machines.NATS
 		}

@@ -130,7 +130,7 @@ func TestAdviceOnServers(t *testing.T) {
 		return r
 	}
 	listen := func(at string) (announced, bound string) {
-		e, announced, err := (&cli.Link{Data: other.Data, Control: link.Control}).Listen(at, access, noLog)
+		e, announced, err := (&cli.Link{Data: other.Data, Control: link.Control}).Listen(at, access, cli.Trust{}, noLog)
 		check(t, err)
 		running.Go(func() { e.Run(ctx) })
 		return announced, e.Address("")

@@ -69,7 +69,7 @@ func freeAddress(t *testing.T) netip.AddrPort {
 func startServer(t *testing.T, access cli.Broker) {
 	link, err := access.Connect(t.Context(), "ps-1", noLog)
 	check(t, err)
-	endpoint, address, err := link.Listen("127.0.0.1:0", access, noLog)
+	endpoint, address, err := link.Listen("127.0.0.1:0", access, cli.Trust{}, noLog)
 	check(t, err)
 	store, err := link.Authority(t.Context())
 	check(t, err)

@@ -240,7 +240,7 @@ func (l *launcher) serve(ctx context.Context, h serve.Host, o cluster.Options, a
 	if err != nil {
 		return err
 	}
-	endpoint, _, err := link.Listen(net.JoinHostPort(at.listen, strconv.Itoa(at.port)), access, l.log)
+	endpoint, _, err := link.Listen(net.JoinHostPort(at.listen, strconv.Itoa(at.port)), access, l.cmd.Trust, l.log)
 	if err != nil {
 		return errors.Join(err, link.Close())
 	}
@@ -248,7 +248,7 @@ func (l *launcher) serve(ctx context.Context, h serve.Host, o cluster.Options, a
 	o.Memory = cli.Memory()
 	o.Direct = endpoint.Address(at.public)
 	o.Grant = endpoint.Grant
-	o.DialWithToken = cli.Direct{}.Dialer(link, access, o.Name)
+	o.DialWithToken = cli.Direct{Trust: l.cmd.Trust}.Dialer(link, access, o.Name)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return endpoint.Run(ctx) })
 	g.Go(func() error { return serve.RunNode(ctx, link, o, up) })

@@ -54,6 +54,7 @@ type Cmd struct {
 
 	webcmd.PageFlags
 	cli.Broker
+	cli.Trust
 
 	named        bool          // --job was given
 	trainers     int           // machines that train, by --machines; 0 without that flag
@@ -168,6 +169,9 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	l := &launcher{cmd: c, out: &console{stdout: os.Stdout, stderr: os.Stderr}, log: slog.New(slog.DiscardHandler)}
 	if warning != "" {
 		l.out.say("%s", warning)
+	}
+	if c.TrustedNetwork {
+		l.out.say("warning: %s", cli.TrustWarning)
 	}
 	if c.list != nil {
 		return l.runListed(ctx, command)

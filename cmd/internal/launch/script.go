@@ -76,6 +76,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
 		"RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
+		"TRUSTED_NETWORK": c.TrustVariable(), "RUN_TRUSTS": c.TrustVariable(),
 		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "",
 		"BUNDLE": c.bundleVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {

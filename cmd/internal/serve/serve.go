@@ -135,7 +135,8 @@ func (c *Cmd) Run(ctx context.Context) error {
 			return err
 		}
 		if c.Direct.Direct != "off" {
-			e, address, err := link.Listen(c.DirectAt, c.Broker, log)
+			c.WarnOfTrust(log)
+			e, address, err := link.Listen(c.DirectAt, c.Broker, c.Trust, log)
 			if err != nil {
 				return errors.Join(err, link.Close())
 			}
