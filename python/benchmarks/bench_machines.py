@@ -1,6 +1,6 @@
 """A synchronous step on several machines behind one switch: `tributary run --machines` beside DDP over gloo.
 
-    python python/benchmarks/bench_machines.py [--turns 3] [ROW ...]
+    python python/benchmarks/bench_machines.py [--turns 3] [ROW[:VARIANT] ...]
 
 Machines are network namespaces, and compute is a sleep. Each turn starts all processes anew. Tributary has TLS and the
 defaults of --machines. NCCL and RDMA are not measured.
@@ -16,9 +16,10 @@ import os
 import select
 import sys
 import time
-from statistics import median
+from statistics import mean, median
 
 import machines_script
+import spot
 import testbed
 from switch import Switch, address
 
@@ -49,18 +50,37 @@ class Row:
     spares: int = 0  # machines that only serve
     options: dict = dataclasses.field(default_factory=dict)
     loses_machine: bool = False
+    flags: tuple[str, ...] = ()  # of the launchers
+    warmup: int = WARMUP
+    steps: int = MEASURED
+
+
+def never_clipped(setting: Setting, spares: int = 0) -> Row:
+    """Returns a row whose norm stays below its bound. Previews begin only after a few such steps."""
+    return Row(setting, spares, {"clip": 1e9}, warmup=5)
 
 
 COMPUTING = Setting(4, 1, computes=True)
+LARGE = Setting(4, 1, mbit=0, parameters=64 * 10**6)
+ADAMW = {"rule": "adamw"}
 ROWS = {
     "4x4": Row(Setting(4, 4)),
     "4x4+4": Row(Setting(4, 4), spares=4),
+    "4x1+4": Row(Setting(4, 1), spares=4),
     "8x1+8": Row(Setting(8, 1, mbit=40), spares=8),  # At 60 Mbit/s, 16 machines need more than two cores.
     "overlap": Row(COMPUTING),
+    "rare-clip:overlap": never_clipped(COMPUTING),
+    "rare-clip:4x1+4": never_clipped(Setting(4, 1), spares=4),
+    "rare-clip:4x4+4": never_clipped(Setting(4, 4), spares=4),
+    "rare-clip:40M": never_clipped(Setting(4, 1, mbit=200, parameters=40 * 10**6), spares=4),
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
     "away": Row(Setting(4, 4), loses_machine=True),
-    "cost": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2),
+    "calm:default": Row(Setting(4, 1), options=ADAMW, steps=60),
+    "calm:5m": Row(Setting(4, 1), options={**ADAMW, "settings": spot.SETTINGS["5m"]}, steps=60),
+    "cost:tls": Row(LARGE, options=ADAMW),
+    "cost:trusted": Row(LARGE, options=ADAMW, flags=("--trusted-network",)),
+    "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2),
     "small": Row(Setting(4, 1, mbit=0)),
     "small-16": Row(Setting(4, 1, mbit=0), options={"settings": {"chunks": 16}}),
 }
@@ -71,6 +91,7 @@ class Trial:
     seconds: float  # of a step, on average
     busiest: float  # the most float32 models that one machine has sent, or received, in a step
     cpu: list[float]  # by machine: the seconds for each gigabyte that it has sent or received
+    step_cpu: float  # the seconds for a step on an average machine
     memory: list[int]  # by machine
 
 
@@ -89,20 +110,23 @@ class Meter:
                 raise TimeoutError(f"no step has begun for {PATIENCE} s")
             os.read(self.pipe, 1)
 
-    def measure(self, setting: Setting) -> Trial:
+    def measure(self, row: Row, scripts: bool = False) -> Trial:
+        """Counts the CPU time of Python's processes only with `scripts`."""
+        setting = row.setting
         switch, machines = self.switch, range(len(self.switch.holders))
-        steps = MEASURED if setting.mbit else 3 * MEASURED
+        steps = row.steps if setting.mbit else 3 * row.steps
         times, traffic, cpu = [], [], []
-        for count in (1 + WARMUP, steps):
+        for count in (1 + row.warmup, steps):
             self.await_steps(count)
             times.append(time.monotonic())
             traffic.append([switch.traffic(m) for m in machines])
-            cpu.append([0 if setting.mbit else switch.cpu_seconds(m) for m in machines])
+            cpu.append([0 if setting.mbit else switch.cpu_seconds(m, scripts) for m in machines])
         moved = [(b[0] - a[0], b[1] - a[1]) for a, b in zip(*traffic)]
         return Trial(
             seconds=(times[1] - times[0]) / steps,
             busiest=max(map(max, moved)) / steps / (4 * setting.parameters),
             cpu=[1e9 * (cpu[1][m] - cpu[0][m]) / max(1, sum(moved[m])) for m in machines],
+            step_cpu=mean(cpu[1][m] - cpu[0][m] for m in machines) / steps,
             memory=[0 if setting.mbit else switch.memory(m) for m in machines],
         )
 
@@ -116,17 +140,20 @@ def run_ddp(setting: Setting) -> Trial:
 
         def train(rank: int) -> None:
             switch.move_to(rank // setting.processes)
-            machines_script.train_ddp(switch.folder, setting.parameters, setting.backward, rank, ranks)
+            if setting.mbit:
+                machines_script.train_ddp(switch.folder, setting.parameters, setting.backward, rank, ranks)
+            else:
+                machines_script.only_reduce(switch.folder, setting.parameters, rank, ranks)
 
         for rank in range(ranks):
             switch.fork(train, rank)
-        return meter.measure(setting)
+        return meter.measure(Row(setting), scripts=True)
 
 
 def run_tributary(row: Row) -> Trial:
     setting = row.setting
     count = setting.machines + row.spares
-    run = [testbed.PS, "run", "--python", sys.executable, "--job", "job"]
+    run = [testbed.PS, "run", "--python", sys.executable, "--job", "job", *row.flags]
     run += ["--machines", ",".join(map(address, range(count)))]
     script = [machines_script.__file__, json.dumps([setting.parameters, setting.backward, row.options])]
     with Switch(count, setting.mbit) as switch:
@@ -138,7 +165,7 @@ def run_tributary(row: Row) -> Trial:
             meter.await_steps(1 + WARMUP)
             switch.unplug(count - 1)
             testbed.kill_tree(launcher.pid)
-        return meter.measure(setting)
+        return meter.measure(row)
 
 
 def describe_steps(trials: list[Trial]) -> str:
@@ -147,40 +174,65 @@ def describe_steps(trials: list[Trial]) -> str:
     return f"{median(times):5.2f} s ({min(times):.2f} to {max(times):.2f}), {busiest:.2f} models on the busiest link"
 
 
-def report(name: str, ours: list[Trial], ddp: list[Trial]) -> None:
+def report_speed(name: str, ours: list[Trial], ddp: list[Trial]) -> None:
+    line = f"Tributary {describe_steps(ours)}"
     if ddp:
         speed = median(t.seconds for t in ddp) / median(t.seconds for t in ours)
-        print(f"{name:10} speed {speed:.2f}; Tributary {describe_steps(ours)}; DDP {describe_steps(ddp)}")
-        return
+        line = f"speed {speed:.2f}; {line}; DDP {describe_steps(ddp)}"
+    print(f"{name:18} {line}")
+
+
+def report_cost(name: str, ours: list[Trial], gloo: list[Trial]) -> None:
     roles = {"trains": 0, "serves": -1} if ROWS[name].spares else {"trains and serves": -1}
     for role, machine in roles.items():
         cpu, memory = median(t.cpu[machine] for t in ours), median(t.memory[machine] for t in ours)
         print(
-            f"{name:10} a machine that {role}: {cpu:.2f} CPU seconds for each GB sent or received; "
+            f"{name:18} a machine that {role}: {cpu:.2f} CPU seconds for each GB sent or received; "
             f"{memory / 1e6:.0f} MB of memory for a model of {4 * ROWS[name].setting.parameters / 1e6:.0f} MB"
         )
+    cpu = median(t.step_cpu for t in ours)
+    line = f"{1e3 * cpu:.0f} ms of CPU time for each machine and step"
+    if gloo:
+        baseline = median(t.step_cpu for t in gloo)
+        line += f", {cpu / baseline:.2f} times gloo's {1e3 * baseline:.0f} ms"
+    print(f"{name:18} {line}")
+
+
+def run_turns(names: list[str], turns: int, alone: bool) -> None:
+    ours: dict[str, list[Trial]] = collections.defaultdict(list)
+    ddp: dict[Setting, list[Trial]] = collections.defaultdict(list)
+    for turn in range(1, turns + 1):
+        print(f"medians after turn {turn} of {turns}; DDP's speed is 1; load average {os.getloadavg()[0]:.1f}")
+        for name in names:
+            setting = ROWS[name].setting
+            ours[name].append(run_tributary(ROWS[name]))
+            if (setting.mbit or setting == LARGE) and not alone and len(ddp[setting]) < turn:
+                ddp[setting].append(run_ddp(setting))
+            report = report_speed if setting.mbit else report_cost
+            report(name, ours[name], ddp[setting])
 
 
 def main() -> None:
+    known = [*ROWS, *(f"spot:{variant}" for variant in spot.VARIANTS)]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=3)
-    parser.add_argument("rows", nargs="*", default=list(ROWS), help=", ".join(ROWS))
+    parser.add_argument("--periods", type=int, default=5, help="the periods of three minutes in the row spot")
+    parser.add_argument("--alone", action="store_true", help="leave out DDP and gloo")
+    parser.add_argument("rows", nargs="*", default=known, help=", ".join(known))
     args = parser.parse_args()
-    if unknown := set(args.rows) - set(ROWS):
-        parser.error(f"there is no row {min(unknown)}; choose from {', '.join(ROWS)}")
-    if args.turns < 1:
-        parser.error("--turns wants 1 or more")
+    names = []
+    for row in args.rows:
+        variants = [name for name in known if row in (name, name.split(":")[0])]
+        if not variants:
+            parser.error(f"there is no row {row}; choose from {', '.join(known)}")
+        names += variants
+    if min(args.turns, args.periods) < 1:
+        parser.error("--turns and --periods want 1 or more")
     testbed.isolate()
-    ours: dict[str, list[Trial]] = collections.defaultdict(list)
-    ddp: dict[Setting, list[Trial]] = collections.defaultdict(list)
-    for turn in range(1, args.turns + 1):
-        print(f"medians after turn {turn} of {args.turns}; DDP's speed is 1")
-        for name in args.rows:
-            setting = ROWS[name].setting
-            ours[name].append(run_tributary(ROWS[name]))
-            if setting.mbit and len(ddp[setting]) < turn:
-                ddp[setting].append(run_ddp(setting))
-            report(name, ours[name], ddp[setting])
+    if rows := [name for name in names if name in ROWS]:
+        run_turns(rows, args.turns, args.alone)
+    if variants := [name.split(":")[1] for name in names if name not in ROWS]:
+        spot.run(variants, args.periods)
 
 
 if __name__ == "__main__":

@@ -57,9 +57,22 @@ def train_ddp(folder: Path, parameters: int, backward: float, rank: int, ranks: 
         model().backward()
 
 
+def only_reduce(folder: Path, parameters: int, rank: int, ranks: int) -> None:
+    """Calls gloo on buckets of DDP's default size, without the copies of a backward pass."""
+    import torch
+
+    torch.distributed.init_process_group("gloo", f"file://{folder}/store", world_size=ranks, rank=rank)
+    buckets = torch.zeros(parameters).split(25 << 18)
+    while True:
+        if rank == 0:
+            begin_step(folder)
+        for work in [torch.distributed.all_reduce(bucket, async_op=True) for bucket in buckets]:
+            work.wait()
+
+
 def train_with_overlap(folder: Path, parameters: int, backward: float, options: dict) -> None:
     model = sleeping_model(parameters, backward)
-    optimizer: Any = tributary.Optimizer(model, "job", overlap=True, **JOB, **options)
+    optimizer: Any = tributary.Optimizer(model, "job", overlap=True, **{**JOB, **options})
     while not optimizer.ended:
         if optimizer.unit[0] == 0:
             begin_step(folder)
@@ -71,7 +84,7 @@ def train_with_overlap(folder: Path, parameters: int, backward: float, options: 
 def only_communicate(folder: Path, parameters: int, options: dict) -> None:
     """Needs no torch, which many processes take minutes to import on a few cores."""
     gradient = numpy.random.default_rng().random(parameters, numpy.float32)
-    with tributary.join("job", {"w": numpy.zeros_like(gradient)}, **JOB, **options) as session:
+    with tributary.join("job", {"w": numpy.zeros_like(gradient)}, **{**JOB, **options}) as session:
         while True:
             for rank in session.pull().ranks:
                 if rank == 0:

@@ -66,6 +66,9 @@ class Switch(Testbed):
     def unplug(self, machine: int) -> None:
         self._shell([], f"ip link set port{machine} down")
 
+    def plug(self, machine: int) -> None:
+        self._shell([], f"ip link set port{machine} up")
+
     def traffic(self, machine: int) -> tuple[int, int]:
         """Returns the bytes that a machine has sent and received."""
         counters = Path(f"/proc/{self.holders[machine]}/net/dev").read_text().split(" eth0:")[1].split()
@@ -80,9 +83,10 @@ class Switch(Testbed):
                     texts.append((process / name).read_text())
         return texts
 
-    def cpu_seconds(self, machine: int) -> float:
-        """Returns the user and system time of a machine's processes, other than Python's."""
-        rows = [stat.rsplit(")", 1)[1].split() for stat in self._read_all(machine, "stat") if "(python" not in stat]
+    def cpu_seconds(self, machine: int, scripts: bool = False) -> float:
+        """Returns the user and system time of a machine's processes. Python's count only with `scripts`."""
+        stats = [stat for stat in self._read_all(machine, "stat") if scripts or "(python" not in stat]
+        rows = [stat.rsplit(")", 1)[1].split() for stat in stats]
         return sum(int(row[11]) + int(row[12]) for row in rows) / os.sysconf("SC_CLK_TCK")
 
     def memory(self, machine: int) -> int:
