@@ -13,13 +13,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestKubernetesManifest checks that the program accepts each command line in deploy/kubernetes.yaml, and that nothing
-// runs as root. `make lint` validates the file against the schemas of Kubernetes.
+// TestKubernetesManifest checks that the program accepts each command line in the manifests, and that nothing
+// runs as root. `make lint` validates them against the schemas of Kubernetes.
 func TestKubernetesManifest(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/kubernetes.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+	job, err := os.ReadFile("../../deploy/job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = slices.Concat(text, []byte("---\n"), job)
 	type security struct {
 		RunAsNonRoot             bool  `yaml:"runAsNonRoot"`
 		RunAsUser                int   `yaml:"runAsUser"`
@@ -65,6 +70,10 @@ func TestKubernetesManifest(t *testing.T) {
 				t.Errorf("container %s may run as root", c.Name)
 			}
 			switch {
+			case c.Name == "train":
+				if !slices.Contains(c.Args, "--until-finished") {
+					t.Error("the Job would not finish after two evictions")
+				}
 			case c.Name != "worker":
 				if !slices.Contains(c.Args, "--http=0.0.0.0:9464") {
 					t.Errorf("container %s serves no metrics", c.Name)
@@ -85,7 +94,7 @@ func TestKubernetesManifest(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"broker", "server", "worker"}; !slices.Equal(names, want) {
+	if want := []string{"broker", "server", "worker", "train"}; !slices.Equal(names, want) {
 		t.Errorf("the containers are %q, want %q", names, want)
 	}
 }

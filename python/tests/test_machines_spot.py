@@ -121,6 +121,8 @@ class Files(Spot):
         self.reach(13)
         self.wait_for_whole_checkpoints()
         self.preempt(launchers)
+        said = subprocess.run([*self.program, "model", "fit"], cwd=self.home(0), env=self.env, capture_output=True)
+        self.assertIn(b"whole checkpoint is of step 10; for step 13, copy", said.stderr)
         self.strike(2)
         self.forget_steps()
         self.completes(self.launch_all("--from", "runs/fit/whole/fit.tar"), ranks=5)
