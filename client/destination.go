@@ -54,7 +54,7 @@ func (s *Session) Destination(h *wire.Header, n int) (dst []byte, done func()) {
 func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if h.Kind != wire.Params || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != wire.F32 ||
+	if !h.Kind.HasParams() || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != wire.F32 ||
 		h.Job != d.job || h.OtherSubmission(d.submission) || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
 		return nil, nil
 	}

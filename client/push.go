@@ -152,7 +152,7 @@ func (p *pushes) begin(c Contribution, prefix int) error {
 		out: make([]int, len(p.ranges)), next: make([]int, len(p.ranges))}
 	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
 	x.left = len(x.state)
-	x.windows = p.newServerWindows()
+	x.windows = p.newServerWindows(x.Step)
 	for i, rg := range p.ranges {
 		x.next[i] = rg.Lo
 	}

@@ -27,10 +27,11 @@ type serverWindows struct {
 	free   []int // what the lower shards leave, during one pass over the shards
 }
 
-// newServerWindows returns the windows for a new contribution.
-func (p *pushes) newServerWindows() (w serverWindows) {
+// newServerWindows returns the windows for a new contribution to the given step.
+func (p *pushes) newServerWindows(step uint64) (w serverWindows) {
 	windows := min(mostWindows, int(p.pulls.pace/windowTime))
-	if p.cfg.LANServer == nil || !p.plan.Streaming || windows < 2 {
+	returnsEarly := p.plan.Streaming || p.pulls.expectsPreviews(step)
+	if p.cfg.LANServer == nil || !returnsEarly || windows < 2 {
 		return w
 	}
 	index := map[string]int{"": -1}

@@ -28,6 +28,8 @@ type rig struct {
 	toCoord  []wire.Header
 	// tamper, if set, may change a message to a shard, and returns false to lose it.
 	tamper func(m *wire.Message) bool
+	// intercept does the same for a message to a session.
+	intercept func(to *Session, m *wire.Message) bool
 }
 
 // newRig starts the job s with the given number of workers, which take its ranks in turn. A built-in model
@@ -60,7 +62,7 @@ func (r *rig) assign(first int) {
 
 // begin starts a timeline on new shards, from the checkpoint at step.
 func (r *rig) begin(shards int, step uint64) {
-	d := ledger.Decision{Kind: ledger.Begin, Timeline: r.led.Timeline + 1, Step: step}
+	d := ledger.Decision{Kind: ledger.Begin, Timeline: r.led.Timeline + 1, Step: step, Abilities: ledger.AllAbilities()}
 	if step > 0 {
 		d.CutTimeline = r.led.Timeline
 	}
@@ -108,7 +110,11 @@ func (r *rig) toShard(k int, h wire.Header, payload []byte) {
 
 func (r *rig) toWorker(s *Session, h wire.Header, payload []byte) {
 	m := wire.NewMessage(h, bytes.Clone(payload), nil)
-	r.queue = append(r.queue, func() { r.send(s.Handle(m, r.now)) })
+	r.queue = append(r.queue, func() {
+		if r.intercept == nil || r.intercept(s, m) {
+			r.send(s.Handle(m, r.now))
+		}
+	})
 }
 
 func (r *rig) send(outs []Out) {

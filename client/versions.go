@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"tributary/comm/wire"
-	"tributary/layout"
 	"tributary/optim"
 	"tributary/role"
 )
@@ -16,10 +15,11 @@ type version struct {
 	used     bool
 	*landing // the memory that holds it
 	download
-	questioned bool             // see askIfMissed
-	lent       bool             // the application is reading data
-	readers    int              // the seats of a shared worker that are reading data
-	tags       []*atomic.Uint64 // version tags of the server memory that data maps
+	questioned bool              // see askIfMissed
+	lent       bool              // the application is reading data
+	readers    int               // the seats of a shared worker that are reading data
+	tags       []*atomic.Uint64  // version tags of the server memory that data maps
+	previews   map[int]previewID // by chunk: the preview that data holds
 }
 
 // lend keeps the version's memory unchanged while the application reads it.
@@ -34,13 +34,10 @@ func (v *version) isLent() bool { return v.lent || v.readers > 0 }
 // handleParams validates one received chunk of parameters and stores it in the buffer of its version.
 func (s *Session) handleParams(m *wire.Message) {
 	ci := int(m.Chunk)
-	if ci >= s.plan.Layout.Chunks() || ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
+	if !s.pulls.validChunk(m) {
 		return
 	}
 	r := s.plan.Layout.Chunk(ci)
-	if int(m.Count) != r.Len() || !s.pulls.validEncoding(m) || !m.Sound() {
-		return
-	}
 	switch {
 	case m.Role == role.Residual:
 		s.encoder.storeResidualChunk(m, ci, r)
@@ -50,22 +47,36 @@ func (s *Session) handleParams(m *wire.Message) {
 		return
 	}
 	s.pushes.markIncluded(m, ci)
-	if v := s.pulls.storeChunk(m, ci, r); v != nil && v.left == 0 {
+	s.noteIfComplete(s.pulls.storeChunk(m, ci))
+}
+
+// noteIfComplete ends the wait for version v, which may be nil, if its last chunk has arrived.
+func (s *Session) noteIfComplete(v *version) {
+	if v != nil && v.left == 0 {
 		s.joining.setWaitText("")
 		s.pushes.probeUncounted(v.v)
 	}
 }
 
-// storeChunk stores chunk ci, which holds the parameters r. It returns the chunk's version, or nil if it drops the chunk.
-func (p *pulls) storeChunk(m *wire.Message, ci int, r layout.Range) *version {
+// storeChunk stores chunk ci. It returns the chunk's version, or nil if it drops the chunk.
+func (p *pulls) storeChunk(m *wire.Message, ci int) *version {
 	v := p.buffer(m)
-	if v == nil || v.got[ci] {
+	if v == nil || v.got[ci] || !p.fill(v, m) {
 		return nil
 	}
+	p.countChunk(v, ci)
+	return v
+}
+
+// fill puts the values of m into the memory of v. If it returns false, m counts as lost.
+func (p *pulls) fill(v *version, m *wire.Message) bool {
+	ci := int(m.Chunk)
+	r := p.plan.Layout.Chunk(ci)
 	here, ok := p.dest.accept(v.landing, ci, m.Tail)
 	if !ok {
-		return nil // another copy is being received, so treat this one as lost
+		return false // Another copy is being received.
 	}
+	delete(v.previews, ci)
 	if !here {
 		v.shows[ci] = false
 		if m.Encoding == wire.F32 && p.plan.Lag == 0 { // late work can outlive the server's version, and needs a copy
@@ -75,15 +86,30 @@ func (p *pulls) storeChunk(m *wire.Message, ci int, r layout.Range) *version {
 		}
 	}
 	if !p.checkTag(v, m, v.shows[ci]) {
-		return nil // treat the chunk as lost
+		return false
 	}
+	p.stats.BytesIn += uint64(len(m.Tail))
+	return true
+}
+
+// countChunk records that chunk ci of v has its real values.
+func (p *pulls) countChunk(v *version, ci int) {
 	v.have(ci, p.now, p.retryDelay())
 	p.partial = v.left > 0
-	p.stats.BytesIn += uint64(len(m.Tail))
 	if v.left == 0 {
 		p.measurePace()
 	}
-	return v
+}
+
+// owns reports whether chunk ci belongs to a shard.
+func (c *core) owns(shard uint32, ci int) bool {
+	return c.ranges[shard].Lo <= ci && ci < c.ranges[shard].Hi
+}
+
+// validChunk reports whether m carries a whole and undamaged chunk of its sender.
+func (p *pulls) validChunk(m *wire.Message) bool {
+	ci := int(m.Chunk)
+	return p.owns(m.Shard, ci) && int(m.Count) == p.plan.Layout.Chunk(ci).Len() && p.validEncoding(m) && m.Sound()
 }
 
 // validEncoding reports whether the parameter chunk m has the encoding and length that the job prescribes.
@@ -109,7 +135,7 @@ func (p *pulls) measurePace() {
 // lost, and it is pulled again with any other missing chunks.
 func (s *Session) handleSent(m *wire.Message) {
 	ci := int(m.Chunk)
-	if ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
+	if !s.owns(m.Shard, ci) {
 		return
 	}
 	if m.Point == optim.Train {
@@ -170,6 +196,7 @@ func (p *pulls) assign(v *version, n uint64, pulling bool) {
 	v.used = true
 	v.questioned = false
 	v.tags = v.tags[:0]
+	clear(v.previews)
 	v.start(p.plan.Layout.Chunks(), p.now, p.retryDelay())
 	v.broadcast = !pulling
 }

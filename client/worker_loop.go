@@ -38,7 +38,7 @@ func (w *Worker) run() {
 			if n := w.ses.led.Skipped; n > skipped {
 				w.opts.Logger.Warn(protocol.SkippedWarning(n), "job", w.opts.Job)
 			}
-			if kind == wire.Params {
+			if kind.HasParams() {
 				w.times.decode.Add(int64(time.Since(t0)))
 			}
 			w.send(outs)

@@ -256,6 +256,9 @@ func shorten[T Float](g []T, factor float64) {
 	}
 }
 
+// ClipsNorm reports whether a bound on the norm changes a gradient with the given sum of squares.
+func ClipsNorm(squares, bound float64) bool { return normFactor(squares, bound) != 1 }
+
 // normFactor is min(1, bound/(√sum + 10⁻⁶)); a NaN is not below 1.
 func normFactor(sum, bound float64) float64 {
 	return min(1, bound/(math.Sqrt(sum)+1e-6))

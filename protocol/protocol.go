@@ -47,6 +47,8 @@ type Terms struct {
 	// Broadcast makes shards send new parameters to all workers without a pull. Large models are pulled instead, chunk
 	// by chunk with flow control (C14).
 	Broadcast bool
+	// PreviewNorm is the bound on the gradient's norm in a job whose shards may send previews, and 0 in other jobs.
+	PreviewNorm float64
 	// NullBad replaces a non-finite contribution with an explicit null one, which has weight zero on every shard. If it
 	// is false, such a contribution is an error.
 	NullBad bool

@@ -87,7 +87,7 @@ func (s *Shard) outOfTurn(m *wire.Message, ci int) bool {
 		s.noRoom(m, fmt.Sprintf("%d other clients are admitted to push first", s.cfg.Tickets))
 		return true
 	}
-	if (!s.traits.Atomic || s.cfg.Preaggregate) && !s.in.hasRoom(s.closer, ci, m.Step) {
+	if !s.hasRoom(ci, m.Step) {
 		s.noRoom(m, fmt.Sprintf("chunk %d of rank %d exceeds its credit of %d chunks", m.Chunk, m.Rank, s.cfg.Window))
 		return true
 	}

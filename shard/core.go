@@ -112,6 +112,12 @@ func (c *core) toWorker(w string, h wire.Header, payload []byte) {
 	c.stats.BytesOut += uint64(len(payload))
 }
 
+// lendTo is like toWorker for a payload that need not be copied; see [Out.Stays].
+func (c *core) lendTo(w string, h wire.Header, payload []byte) {
+	c.toWorker(w, h, payload)
+	c.outs[len(c.outs)-1].Stays = true
+}
+
 func (c *core) toCoord(h wire.Header, payload []byte) {
 	c.outs = append(c.outs, Out{Kind: ToCoord, H: h, Tail: payload})
 }

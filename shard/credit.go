@@ -19,13 +19,18 @@ type front struct {
 }
 
 // hasRoom reports whether the flow control window admits a contribution to step t of chunk ci.
-func (g *staging) hasRoom(at round.Closer, ci int, t uint64) bool {
-	if g.cfg.Window == 0 {
+func (s *Shard) hasRoom(ci int, t uint64) bool {
+	switch {
+	case s.cfg.Window == 0:
 		return true
+	case s.preaggregates():
+		return ci < s.in.aggregatedChunks(t)+s.cfg.Window
 	}
-	if g.cfg.Preaggregate {
-		return ci < g.aggregatedChunks(t)+g.cfg.Window
-	}
+	return s.traits.Atomic || s.in.inWindow(s.closer, ci, t)
+}
+
+// inWindow reports whether chunk ci is among the first Window chunks that have not taken step t.
+func (g *staging) inWindow(at round.Closer, ci int, t uint64) bool {
 	f := &g.fronts[t%g.depth]
 	if f.step != t {
 		*f = front{step: t}

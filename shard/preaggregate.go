@@ -12,9 +12,13 @@ import (
 // ascending order as their last rank arrives, keeps only the aggregate and the headers, and acknowledges the pushes at
 // that point. So flow control bounds what is staged, as it does if chunks are applied individually.
 
+// preaggregates reports whether the shard aggregates the chunks of the open step early. Previews need that even in
+// jobs in which it saves no memory.
+func (s *Shard) preaggregates() bool { return s.cfg.Preaggregate || s.previews.on }
+
 // preaggregate aggregates the next chunks of the step that is due, as far as all ranks have pushed them.
 func (s *Shard) preaggregate() {
-	if !s.cfg.Preaggregate || !s.active() {
+	if !s.preaggregates() || !s.active() {
 		return
 	}
 	t, f := s.closer.Version(0), &s.in.aggregated
@@ -40,6 +44,7 @@ func (s *Shard) preaggregate() {
 				}
 			}
 		}
+		s.timed(func() { s.previews.send(sc, f.chunk) })
 	}
 }
 
@@ -60,6 +65,9 @@ func (s *Shard) hasAllRanks(ci int, t uint64) (some bool) {
 func (s *Shard) waitsForOthers(m *wire.Message) bool {
 	first := s.in.aggregatedChunks(m.Step)
 	end := min(first+s.cfg.Window, s.cfg.Chunks.Len())
+	if sent, ok := wire.SentChunksOf(&m.Header); ok { // The window of the server is narrower.
+		end = min(end, int(sent.Count))
+	}
 	for ci := first; ci < end; ci++ {
 		if !s.in.has(ci, m.Step, int(m.Rank)) {
 			return false

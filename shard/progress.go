@@ -21,7 +21,7 @@ func (s *Shard) askedPush(m *wire.Message) {
 		s.refuse(m, code, "")
 		return
 	}
-	if s.cfg.Preaggregate && s.waitsForOthers(m) {
+	if s.preaggregates() && s.waitsForOthers(m) {
 		return
 	}
 	h := s.header(wire.Arrived)
@@ -35,7 +35,7 @@ func (s *Shard) askedPush(m *wire.Message) {
 		case s.isApplied(ci, int(m.Rank), m.Step):
 			bits[ci/8] |= bit
 			bits[n+ci/8] |= bit
-		case s.cfg.Preaggregate && ci >= s.in.aggregatedChunks(m.Step): // the bit would return the chunk's credit
+		case s.preaggregates() && ci >= s.in.aggregatedChunks(m.Step): // the bit would return the chunk's credit
 		case s.in.has(ci, m.Step, int(m.Rank)), s.in.summed(int(m.Rank), m.Step):
 			bits[ci/8] |= bit
 		}

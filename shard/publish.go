@@ -7,18 +7,25 @@ import (
 )
 
 // publish sends the newest version of chunk ci to all workers if the job broadcasts. Otherwise it answers the waiting
-// pulls whose version now exists.
+// pulls whose version now exists. A chunk that had a preview is not broadcast, but sent to each worker that lacks it.
 func (s *readers) publish(ci int) {
 	c, newest := &s.chunks[ci], s.closer.Version(ci)
 	if s.tables.withholds(newest) {
 		return
 	}
-	if s.cfg.Broadcast {
+	if s.cfg.Broadcast && !s.previews.wasSent(ci) {
 		h, payload := s.params(ci, newest, true, true)
 		s.outs = append(s.outs, Out{Kind: ToWorkers, H: h, Tail: payload, Stays: true})
 		s.stats.BytesOut += uint64(len(payload))
 		c.parked = c.parked[:0]
 		return
+	}
+	if s.cfg.Broadcast {
+		for _, worker := range s.previews.activeWorkers() {
+			if !s.previews.replaces(ci, newest, worker) {
+				s.park(c, parked{worker: worker, version: newest, works: true})
+			}
+		}
 	}
 	rest := c.parked[:0]
 	for _, p := range c.parked {
@@ -26,7 +33,8 @@ func (s *readers) publish(ci int) {
 			rest = append(rest, p)
 			continue
 		}
-		if s.model.Has(p.version, newest) {
+		confirmed := p.works && s.previews.replaces(ci, p.version, p.worker)
+		if s.model.Has(p.version, newest) && !confirmed {
 			s.handOut(ci, p)
 		}
 	}

@@ -58,6 +58,8 @@ var (
 	sent            = metric("sent_bytes_total", "counter", "Bytes sent by this process, for all jobs.")
 	dropped         = metric("dropped_messages_total", "counter", "Messages dropped because this process was too slow; they are requested again.")
 	checkpointWrite = metric("checkpoint_write_seconds", "histogram", "Time to write one shard's part of a checkpoint.", Label)
+	previewedChunks = metric("previewed_chunks_total", "counter", "Chunks that the shards of this server sent before the gradient's norm was known.", Label)
+	confirmedChunks = metric("confirmed_chunks_total", "counter", "Previewed chunks that were right, and were not sent again.", Label)
 	deltaBytes      = metric("delta_log_bytes", "gauge", "Memory of the deltas that the shards and second replicas of this server keep for followers, in a job with publish.", Label)
 	certificateDays = metric("broker_certificate_days_left", "gauge", "Days until the certificate of this broker expires, if it has --keys. No client can connect afterward.")
 

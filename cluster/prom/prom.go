@@ -184,12 +184,14 @@ func (s *sink) embeddings(e *watch.Embeddings) {
 // shards exports the push counts summed over this node's shards, and each rank's straggler time. A late rank delays all
 // shards at once, so its time is the maximum over the shards.
 func (s *sink) shards(all []node.ShardStats) {
-	var taken, known, refused, logs uint64
+	var taken, known, refused, logs, previewed, confirmed uint64
 	var late []float64
 	for _, x := range all {
 		taken += x.Taken
 		known += x.Duplicates
 		logs += x.DeltaBytes
+		previewed += x.Previewed
+		confirmed += x.Confirmed
 		refused += x.Pushes - min(x.Pushes, x.Taken+x.Duplicates)
 		late = append(late, make([]float64, max(0, len(x.Awaited)-len(late)))...)
 		for rank, seconds := range x.Awaited {
@@ -200,6 +202,8 @@ func (s *sink) shards(all []node.ShardStats) {
 	s.put(pushes, float64(known), "duplicate")
 	s.put(pushes, float64(refused), "refused")
 	s.put(deltaBytes, float64(logs))
+	s.put(previewedChunks, float64(previewed))
+	s.put(confirmedChunks, float64(confirmed))
 	other := 0.0
 	for rank, seconds := range late {
 		if rank < ranksNamed {

@@ -39,9 +39,9 @@ func (g *ServerConn) Publish(subject string, h *wire.Header, payload []byte) err
 }
 
 // Share sends a message to the directly connected subscribers of subject, and also through the broker if they are fewer
-// than listeners.
+// than listeners. A preview never goes through the broker.
 func (g *ServerConn) Share(subject string, h *wire.Header, payload []byte, listeners int) error {
-	if n, err := g.directly(subject, h, payload, true); n >= listeners || err != nil {
+	if n, err := g.directly(subject, h, payload, true); n >= listeners || err != nil || h.Kind == wire.Preview {
 		return err
 	}
 	return comm.Share(g.Conn, subject, h, payload, listeners)

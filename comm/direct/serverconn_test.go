@@ -62,3 +62,17 @@ func TestCast(t *testing.T) {
 		})
 	}
 }
+
+func TestPreviewsAvoidTheBroker(t *testing.T) {
+	for kind, want := range map[wire.Kind]uint64{wire.Params: 1, wire.Confirm: 1, wire.Preview: 0} {
+		broker := comm.NewMemory().Connect("node")
+		server := direct.NewServerConn(broker, comm.NewMemory())
+		if err := server.Share(comm.WorkerSubject("j", "absent"), &wire.Header{Kind: kind, Job: "j"}, make([]byte, 8), 1); err != nil {
+			t.Fatal(err)
+		}
+		if got := broker.Stats().MsgsOut; got != want {
+			t.Errorf("%s: %d messages went to the broker, want %d", wire.Uses[kind].Name, got, want)
+		}
+		server.Close()
+	}
+}

@@ -69,11 +69,12 @@ type Span struct {
 // Begin starts timing an operation on a message with a tensor of the given size. The span does not retain h. Other
 // messages, and steps outside the log's range, are not recorded.
 func (l *Log) Begin(h *wire.Header, bytes int) Span {
-	if l == nil || h.Kind != wire.Push && h.Kind != wire.Params {
+	if l == nil || h.Kind != wire.Push && !h.Kind.HasParams() {
 		return Span{}
 	}
-	step := h.Step
-	if h.Kind == wire.Params {
+	kind, step := h.Kind, h.Step
+	if kind.HasParams() {
+		kind = wire.Params
 		if step == 0 {
 			return Span{} // the first parameters come from no step
 		}
@@ -82,7 +83,7 @@ func (l *Log) Begin(h *wire.Header, bytes int) Span {
 	if step < l.lo || step > l.hi { // step hi is not recorded, but flushes the log
 		return Span{}
 	}
-	return Span{log: l, event: Event{Kind: h.Kind, Shard: h.Shard, Rank: h.Rank, Step: step, Chunk: h.Chunk, Bytes: bytes}, began: time.Now()}
+	return Span{log: l, event: Event{Kind: kind, Shard: h.Shard, Rank: h.Rank, Step: step, Chunk: h.Chunk, Bytes: bytes}, began: time.Now()}
 }
 
 // End records an event of type what, with the time since Begin as its duration.

@@ -13,8 +13,8 @@ type Use struct {
 
 // Uses documents every kind of message, indexed by Kind.
 var Uses = [NumKinds]Use{
-	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr sc rs ru lr un tx",
-		"Tail: one chunk of a contribution in one role. `tx`, with chunk 0 of a registered client: its metrics as a JSON object", "Ack"},
+	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr sc rs ru lr un tx sq",
+		"Tail: one chunk of a contribution in one role. `tx`, with chunk 0 of a registered client: its metrics as a JSON object. `sq` 1 asks for a Preview of the chunk", "Ack"},
 	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn sq at",
 		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it. With `busy` and `sq` 1, the shard has loaded about `at` of `hi` bytes of its checkpoint", ""},
 	Pull: {"Pull", "worker → shard", "c pt st sq ro rk pb",
@@ -77,8 +77,8 @@ var Uses = [NumKinds]Use{
 		"`tx` is HOST:PORT and name of the node's [direct endpoint](../protocol.md#without-a-broker), or nothing. Tail: access token. `ra` is the job's number of workers, with which timeouts grow. Between servers, `wk` is the sending node", ""},
 	Sent: {"Sent", "shard → worker, or to all workers", "c pt st sq",
 		"Version `st` of the chunk was sent before this message, which goes the same way", "Pull, if it was lost"},
-	AskPush: {"AskPush", "worker → shard", "rk st sq",
-		"How much of this contribution has arrived?", "Arrived, or Ack with a code"},
+	AskPush: {"AskPush", "worker → shard", "rk st sq n",
+		"How much of this contribution has arrived? `n`, if set: the window of the server lets only the shard's first `n` chunks be sent", "Arrived, or Ack with a code"},
 	Arrived: {"Arrived", "shard → worker", "rk st sq",
 		"Tail: two bitmaps, chunk i of the shard at bit i mod 8 of byte i/8: chunks that are there, and chunks that are applied", ""},
 	Alive: {"Alive", "shard → coordinator", "ns",
@@ -133,6 +133,10 @@ var Uses = [NumKinds]Use{
 	Failing: {"Failing", "worker → coordinator, coordinator → one", "rk st at ns tx",
 		"Every 500 ms: a [registered client](../protocol.md#registered-clients) has failed to train in attempt `at` at round `st`, for the reason `tx`, and tries again. `ns` lie between its first and its latest failure. From the coordinator: the client should push a null contribution",
 		"to the worker's: Failing, if the round can end without it"},
+	Preview: {"Preview", "shard → worker", "c st e n cs cr",
+		"Tail: as in Params, the [probable](previews.md) version `st` of a chunk. It acknowledges nothing", ""},
+	Confirm: {"Confirm", "shard → worker", "st cr",
+		"Replaces Params for the previews of version `st`, from this timeline and epoch, that were right. Tail: uint32 pairs of a chunk and its preview's `cr`", "Pull, for a preview that is missing"},
 }
 
 // Common lists the keys of the header fields that any message from a worker, a shard or the coordinator may have.

@@ -52,6 +52,8 @@ var viewCases = []struct {
 	{[]Kind{Saved}, RankSteps{Behind: 2, Hash: 3}, always(RankStepsOf), Header{At: 2, Seq: 3}},
 	{[]Kind{Partial, AskPartial, SentPartial}, Exchange{ViaSolver: true}, always(ExchangeOf), Header{Seq: 1}},
 	{[]Kind{Serving}, ServerAbilities{5}, always(ServerAbilitiesOf), Header{Count: 5}},
+	{[]Kind{Push}, PreviewRequest{Wanted: true}, always(PreviewRequestOf), Header{Seq: 1}},
+	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
 	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},
 	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},
 	{[]Kind{Piece}, FileRange{Offset: 2, FileSize: 3}, always(FileRangeOf), Header{At: 2, Hi: 3}},

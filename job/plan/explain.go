@@ -175,6 +175,7 @@ func (p *Pipeline) closing() string {
 		if p.Preaggregate {
 			who += "\na chunk is aggregated as soon as every rank has pushed it, and only the aggregate waits for the sums"
 		}
+		who += p.explainPreviews()
 	case !p.Closing.Atomic():
 		who += "; a chunk is applied as soon as they have pushed it: element-wise rule, contributions combined by coordinate, ranks that can be recomputed"
 	}

@@ -124,7 +124,7 @@ func (p *Pipeline) memoryOf() Memory {
 	if p.SecureSum != nil {
 		m.Added = product(whole, 8)
 	}
-	if p.Preaggregate {
+	if p.Preaggregate || p.PreviewNorm > 0 {
 		m.Aggregate = product(int64(len(rule.AllRoles())), whole, bytesF32)
 	}
 	if p.Spec.Encoding.Feedback() {

@@ -19,8 +19,8 @@ func (m *Model) stay(lo, hi int, t uint64) {
 // carry computes the buffers of chunk ci, such as the running means of batch normalization, for the version after step
 // sc.T. Ranks push buffer values instead of gradients, and [aggregate.Merge] combines them; the update rule never sees
 // them. A buffer stays unchanged if the step carries no values, if the contributions are row-sparse, or if the change
-// is too small for bfloat16 pushes to represent.
-func (m *Model) carry(in Staged, ci int, sc *Step) {
+// is too small for bfloat16 pushes to represent. dst is the memory for the chunk's new values.
+func (m *Model) carry(dst []float32, in Staged, ci int, sc *Step) {
 	ro := -1
 	if r, ok := aggregate.HasValues(m.List); ok {
 		ro = m.Index(r)
@@ -33,7 +33,7 @@ func (m *Model) carry(in Staged, ci int, sc *Step) {
 		if !tensor.Buffer {
 			continue
 		}
-		now, next := m.vers.part(sc.T-uint64(m.PhaseOf(sc.T)), b.Range), m.vers.write(m.timeline, sc.T+1)[b.Lo-m.lo:b.Hi-m.lo]
+		now, next := m.vers.part(sc.T-uint64(m.PhaseOf(sc.T)), b.Range), dst[b.Lo-m.chunk(ci).Lo:][:b.Len()]
 		copy(next, now)
 		if stay || tensor.Merge.Fixed() || m.spec.Runs && in.Parts(ci, sc.Agg.Rows) != nil {
 			continue
@@ -63,7 +63,7 @@ func (m *Model) shadowBuffers(ci int, v uint64) {
 // merged returns the new values of the buffer in range r of chunk ci, by merging the values that the ranks pushed in
 // role index ro as how specifies.
 func (m *Model) merged(in Staged, how layout.Merge, ci, ro int, r layout.Range, sc *Step) []float32 {
-	if m.cfg.Preaggregate {
+	if sc.preaggregated {
 		return m.aggregates[ro][r.Lo-m.lo : r.Hi-m.lo]
 	}
 	return m.merge(in, how, ci, ro, r, sc)

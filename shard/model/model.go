@@ -32,7 +32,7 @@ type Config struct {
 	Alloc    func(n int) Memory
 	// AllocState allocates the other vectors with a value per parameter, as zeros. If it is nil, they are on the heap.
 	AllocState   func(n int) []float32
-	Preaggregate bool // [Model.Preaggregate] is called for every chunk before the passes of a step
+	Preaggregate bool // [Model.Preaggregate] is called for every chunk before the passes of every step
 	// Fragments, if above 1, is the number of fragments that steps update in turn. Each step updates every Fragments-th
 	// chunk.
 	Fragments int
@@ -68,6 +68,7 @@ type Model struct {
 	work       scratch
 	list       sums
 	rounded    rounded
+	previews   previews
 	shared     []float32
 	aggregates [][]float32 // by role index: the results of Preaggregate
 	nonFinite  int         // first parameter that the current update made non-finite, or −1
@@ -118,6 +119,7 @@ func (m *Model) Enter(timeline, newest uint64) {
 func (m *Model) Reset() {
 	clear(m.steps)
 	m.ahead = nil
+	m.previews = previews{}
 	m.vers.clear()
 	m.rounded.forget()
 }

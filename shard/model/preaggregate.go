@@ -5,10 +5,11 @@ import (
 	"tributary/optim"
 )
 
-// Preaggregate combines the ranks' contributions to chunk ci and stores the result, in jobs with
-// [Config.Preaggregate]. All passes of step sc.T then read the stored result, so the contributions can be released. The
+// Preaggregate combines the ranks' contributions to chunk ci and stores the result. A step does so for all chunks
+// or for none. All passes of step sc.T then read the stored result, so the contributions can be released. The
 // spans are the same as in a pass, so the result is too.
 func (m *Model) Preaggregate(in Staged, sc *Step, ci int) {
+	sc.preaggregated = true
 	if m.aggregates == nil {
 		for range m.List {
 			m.aggregates = append(m.aggregates, m.cfg.AllocState(m.n))

@@ -13,6 +13,18 @@ type rounded struct {
 // Encoded returns version v of chunk ci in encoding e, and caches the result. bad is the index of the first parameter
 // that e cannot represent, or −1; it is always −1 for a cached result.
 func (m *Model) Encoded(ci int, v uint64, e wire.Encoding) (payload []byte, bad int) {
+	r, i := &m.rounded, v%uint64(len(m.vers.ring))
+	if r.payloads != nil && (r.of[i][ci] == v+1 || m.HoldsPreview(ci, v)) {
+		return r.payloads[i][ci], -1
+	}
+	payload = m.encode(ci, v, e)
+	r.of[i][ci] = v + 1
+	return payload, e.FirstNonFinite(m.Params(ci, v))
+}
+
+// encode encodes chunk ci from the memory of version v into the cache's memory. The entry counts as empty, since the
+// values may be a preview.
+func (m *Model) encode(ci int, v uint64, e wire.Encoding) []byte {
 	r := &m.rounded
 	if r.payloads == nil {
 		n := len(m.vers.ring)
@@ -22,12 +34,9 @@ func (m *Model) Encoded(ci int, v uint64, e wire.Encoding) (payload []byte, bad 
 		}
 	}
 	i := v % uint64(len(r.payloads))
-	if r.of[i][ci] == v+1 {
-		return r.payloads[i][ci], -1
-	}
-	x := m.Params(ci, v)
-	r.payloads[i][ci], r.of[i][ci] = e.Append(r.payloads[i][ci][:0], x, &wire.How{}), v+1
-	return r.payloads[i][ci], e.FirstNonFinite(x)
+	r.payloads[i][ci] = e.Append(r.payloads[i][ci][:0], m.Params(ci, v), &wire.How{})
+	r.of[i][ci] = 0
+	return r.payloads[i][ci]
 }
 
 // forget invalidates the cache of encoded parameters. This is needed after a rollback, which reuses version numbers,

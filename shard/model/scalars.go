@@ -14,8 +14,9 @@ type Step struct {
 	ready bool
 	lead  int // index of the role from which the weights are computed
 
-	unusedBits []byte            // see [Directives]
-	bundles    aggregate.Bundles // the weights in a job with bundles
+	preaggregated bool              // The passes read the results of [Model.Preaggregate].
+	unusedBits    []byte            // see [Directives]
+	bundles       aggregate.Bundles // the weights in a job with bundles
 }
 
 // Scalars returns the scalars of step t, or nil if [Model.Begin] has not prepared them.
@@ -45,6 +46,7 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 		sc.Agg.Secret = m.cfg.Secret.ForTimeline(m.timeline)
 	}
 	sc.T, sc.ready = t, true
+	sc.preaggregated = m.cfg.Preaggregate
 	k, phase := &sc.K, m.PhaseOf(t)
 	k.T, k.Phase, k.LR = m.cfg.Before+n, phase, m.cfg.LR(n)
 	k.Rates, sc.unusedBits = append(k.Rates[:0], d.Rates...), append(sc.unusedBits[:0], d.Unused...)

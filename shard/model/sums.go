@@ -28,7 +28,7 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 			continue
 		}
 		last := -1
-		m.eachSpan(in, ci, sc, false, func(bi int, b layout.Block, sp *optim.Span[float32]) {
+		m.eachSpan(m.next(ci, sc.T), in, ci, sc, false, func(bi int, b layout.Block, sp *optim.Span[float32]) {
 			t := &m.lay.Tensors[b.Tensor]
 			if bi != last {
 				last = bi

@@ -29,19 +29,12 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 		if m.rests(ci, sc.T) {
 			continue
 		}
-		m.carry(in, ci, sc)
+		if m.HoldsPreview(ci, sc.T+1) {
+			m.updatePreviewed(in, sc, ci)
+		} else {
+			m.updateChunk(m.next(ci, sc.T), in, sc, ci, nil)
+		}
 		m.shadowBuffers(ci, sc.T+1)
-		m.eachSpan(in, ci, sc, true, func(_ int, b layout.Block, sp *optim.Span[float32]) {
-			if sc.unused(b.Tensor) {
-				optim.Skip(m.cfg.Rule, &sc.K, sp)
-				return
-			}
-			if m.cfg.Sums {
-				sp.Scratch = m.spanScratch(sp.At+sp.Tensor.Info.Offset, len(sp.W))
-			}
-			m.cfg.Rule.Apply(last, &sc.K, sp)
-			m.checkSpan(sp)
-		})
 	}
 	if m.cfg.Sums {
 		for i := range m.tens {
@@ -50,6 +43,33 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 	}
 	copy(m.agg.state, sc.Agg.Next)
 	return m.nonFinite
+}
+
+// next returns the memory into which step t writes chunk ci.
+func (m *Model) next(ci int, t uint64) []float32 {
+	r := m.chunk(ci)
+	return m.vers.write(m.timeline, t+1)[r.Lo-m.lo : r.Hi-m.lo]
+}
+
+// updateChunk runs the rule's last pass over chunk ci, and writes the chunk's new values to dst. If adjust is not nil,
+// it gets each span before the rule does.
+func (m *Model) updateChunk(dst []float32, in Staged, sc *Step, ci int, adjust func(*optim.Span[float32])) {
+	last := len(m.passes(sc.T)) - 1
+	m.carry(dst, in, ci, sc)
+	m.eachSpan(dst, in, ci, sc, true, func(_ int, b layout.Block, sp *optim.Span[float32]) {
+		if adjust != nil {
+			adjust(sp)
+		}
+		if sc.unused(b.Tensor) {
+			optim.Skip(m.cfg.Rule, &sc.K, sp)
+			return
+		}
+		if m.cfg.Sums {
+			sp.Scratch = m.spanScratch(sp.At+sp.Tensor.Info.Offset, len(sp.W))
+		}
+		m.cfg.Rule.Apply(last, &sc.K, sp)
+		m.checkSpan(sp)
+	})
 }
 
 // checkSpan records the first parameter that the update made non-finite. It runs while the span is still in the CPU
@@ -64,11 +84,12 @@ func (m *Model) checkSpan(sp *optim.Span[float32]) {
 }
 
 // eachSpan aggregates the contributions to the trainable parameters of chunk ci one span at a time, and calls f for
-// each span. final marks the step's last pass, which may update the aggregation state.
-func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int, b layout.Block, sp *optim.Span[float32])) {
+// each span. final marks the step's last pass, which may update the aggregation state. dst is the memory
+// for the chunk's new values.
+func (m *Model) eachSpan(dst []float32, in Staged, ci int, sc *Step, final bool, f func(bi int, b layout.Block, sp *optim.Span[float32])) {
 	w, t := &m.work, sc.T
 	w.blocks = m.lay.Blocks(w.blocks[:0], m.first+ci)
-	src, dst := m.vers.of(t-uint64(m.PhaseOf(t))), m.vers.write(m.timeline, t+1)
+	src, first := m.Params(ci, t-uint64(m.PhaseOf(t))), m.chunk(ci).Lo
 	var named parts
 	if m.spec.Runs && !m.agg.spec.Private { // Noise covers all parameters.
 		named = in.Parts(ci, sc.Agg.Rows)
@@ -80,7 +101,7 @@ func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int,
 			continue // see carry
 		}
 		if named != nil { // parameters that no sparse contribution covers stay unchanged
-			copy(dst[b.Lo-m.lo:b.Hi-m.lo], src[b.Lo-m.lo:b.Hi-m.lo])
+			copy(dst[b.Lo-first:b.Hi-first], src[b.Lo-first:b.Hi-first])
 		}
 		for lo := b.Lo; lo < b.Hi; {
 			hi := min(lo+optim.SpanLen, b.Hi)
@@ -92,7 +113,7 @@ func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int,
 			for ro, role := range m.List {
 				if sp.G[role] = nil; m.Wants(t, ro) {
 					sp.G[role] = w.g[role][:hi-lo]
-					if m.cfg.Preaggregate {
+					if sc.preaggregated {
 						copy(sp.G[role], m.aggregates[ro][lo-m.lo:]) // rules may overwrite their gradient
 					} else {
 						m.combine(sp.G[role], in, ci, ro, lo, hi, sc, final)
@@ -100,7 +121,7 @@ func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int,
 				}
 			}
 			sp.Tensor, sp.At, sp.Block, sp.FirstRow = ts, lo-ts.Info.Offset, b, optim.FirstRow(ts.Info, b)
-			sp.W, sp.Out = src[lo-m.lo:hi-m.lo], dst[lo-m.lo:hi-m.lo]
+			sp.W, sp.Out = src[lo-first:hi-first], dst[lo-first:hi-first]
 			w.slots = w.slots[:0]
 			for i := range m.slots {
 				w.slots = append(w.slots, m.span(i, b.Tensor, lo, hi))

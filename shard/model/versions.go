@@ -21,7 +21,7 @@ type Memory struct {
 type versions struct {
 	lo    int      // first global parameter
 	ring  []Memory // ring[v%len(ring)] holds version v
-	floor uint64   // versions below were not restored
+	floor uint64   // versions below were not restored, or have made room for previews
 }
 
 func newVersions(lo, n, count int, alloc func(n int) Memory) versions {
@@ -48,6 +48,13 @@ func (x *versions) has(v, newest uint64) bool {
 func (x *versions) write(timeline, v uint64) []float32 {
 	x.claim(timeline, v)
 	return x.of(v)
+}
+
+// evictFor gives up the version whose memory version v takes, before v exists.
+func (x *versions) evictFor(v uint64) {
+	if n := uint64(len(x.ring)); v >= n {
+		x.floor = max(x.floor, v-n+1)
+	}
 }
 
 func (x *versions) claim(timeline, v uint64) {

@@ -10,11 +10,12 @@ type Counts struct {
 	SlowSends      uint64 `json:"slow_sends"`
 	Lost           uint64 `json:"lost"`
 	Repeated       uint64 `json:"repeated"`
-	Stale          uint64 `json:"stale"`     // messages that arrived again, seconds later
-	InPlace        uint64 `json:"in_place"`  // chunks of parameters that were received directly into the worker's memory
-	CutShort       uint64 `json:"cut_short"` // chunks in InPlace whose connection was lost midway
-	Damaged        uint64 `json:"damaged"`   // chunks in InPlace that arrived damaged
-	LeftLate       uint64 `json:"left_late"` // pushes that were read from the worker's memory only after a delay
+	Stale          uint64 `json:"stale"`         // messages that arrived again, seconds later
+	InPlace        uint64 `json:"in_place"`      // chunks of parameters that were received directly into the worker's memory
+	CutShort       uint64 `json:"cut_short"`     // chunks in InPlace whose connection was lost midway
+	Damaged        uint64 `json:"damaged"`       // chunks in InPlace that arrived damaged
+	LeftLate       uint64 `json:"left_late"`     // pushes that were read from the worker's memory only after a delay
+	Confirmations  uint64 `json:"confirmations"` // messages that confirmed previews
 	Partitions     uint64 `json:"partitions"`
 	Pauses         uint64 `json:"pauses"`
 	WorkerCrashes  uint64 `json:"worker_crashes"`

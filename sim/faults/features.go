@@ -35,6 +35,8 @@ var allFeatures = []feature{
 	{"unfit", (*Plan).drawUnfit},
 	{"overrides", (*Plan).drawOverrides},
 	{"timed", (*Plan).drawTimed},
+	{"clipping", (*Plan).drawClipping},
+	{"older server", (*Plan).drawOlderServer},
 }
 
 // NewPlan draws the schedule of a seed.
