@@ -15,13 +15,13 @@ TORCH = {"m": "exp_avg", "v": "exp_avg_sq", "vm": "max_exp_avg_sq", "u": "moment
 
 
 def entries(slots: dict[str, Sequence[torch.Tensor]], tensors: Sequence[torch.Tensor], updates: int) -> dict[int, dict]:
-    """The state of each tensor, by its id. slots have a float32 tensor for each. That of a sharded tensor is whole, and on the CPU."""
+    """The state of each tensor, by its id. slots have a float32 tensor for each. It is on the CPU, and whole for a sharded tensor."""
     out = {}
     for i, t in enumerate(tensors):
         own = {"step": torch.tensor(float(updates))}
         for name, values in slots.items():
             dtype = t.dtype if t.is_complex() else torch.float32
-            x = torch.empty(t.shape, dtype=dtype, device="cpu") if is_sharded(t) else torch.empty_like(t.detach(), dtype=dtype)
+            x = torch.empty(t.shape, dtype=dtype, device="cpu") if is_sharded(t) else torch.empty_like(t.detach(), dtype=dtype, device="cpu")
             real(x).copy_(values[i])
             own[TORCH.get(name, name)] = x
         out[id(t)] = own
