@@ -19,6 +19,12 @@ def to_host(vectors: Sequence[torch.Tensor]) -> list[torch.Tensor]:
     return out
 
 
+def kernels_are_deterministic() -> bool:
+    """Reports whether the script has asked torch for kernels that round equally in every process."""
+    strict = torch.are_deterministic_algorithms_enabled() and not torch.is_deterministic_algorithms_warn_only_enabled()
+    return strict and not torch.backends.cudnn.benchmark
+
+
 def warn_of_shared_gpu(job: str, devices: Iterable[torch.device], warn: Callable[..., None]) -> None:
     """Warns if a later process of a launcher uses the first of several GPUs, as `"cuda"` makes it do."""
     index = launchers.local_index()

@@ -9,8 +9,9 @@ from typing import Optional, SupportsFloat
 
 from ..errors import Invalid
 from .description import JobDescription
+from .devices import kernels_are_deterministic
 from .drill_folder import DrillFolder
-from .fingerprints import Prints, first_difference, prints_of
+from .fingerprints import Prints, differences, first_difference, prints_of
 from .member import Member
 from .rates import Rates
 from .takeover import Takeover
@@ -21,6 +22,7 @@ log = logging.getLogger("tributary")
 VARIABLE = "TRIBUTARY_RUN_DRILL"
 TOLERANCE = 1e-5
 GPU_TOLERANCE = 1e-2  # The order of sums varies from run to run, often in half precision.
+ROUNDING = 0.25  # Kernels that are chosen by timing round differently, and a deep network amplifies that.
 NOISE = 0.01  # A gradient that is far smaller than the others may consist of rounding errors.
 
 
@@ -75,6 +77,16 @@ class Drill:
         self._compared = None
         if not self._folder.claim(self._file(step, "same").name):
             return
+        if rounded := self._folder.read(self._file(step, "rounded").name):
+            log.warning(
+                "job %r: drill at step %d: in a restarted process %s, which may be the device's rounding or lost "
+                "state: to tell, set torch.use_deterministic_algorithms(True), torch.backends.cudnn.benchmark = False "
+                "and CUBLAS_WORKSPACE_CONFIG=:4096:8",
+                self._member.job,
+                step,
+                rounded,
+            )
+            return
         log.warning(
             "job %r: drill at step %d: a restarted process computes the same; "
             "the drill cannot see state that acts only later, or outside of the gradient",
@@ -120,9 +132,10 @@ class Drill:
             os.kill(os.getpid(), signal.SIGKILL)
         if site.any(not file.exists()):  # The killed process had further ranks, and did not reach this one.
             return
-        differences = next(filter(None, site.all(self._compare(json.loads(file.read_text()), unit))), None)
-        if differences:
-            self._fail(differences)
+        first = json.loads(file.read_text())
+        self._note_rounding(first["gradients"], unit["gradients"])
+        if found := next(filter(None, site.all(self._compare(first, unit))), None):
+            self._fail(found)
         self._compared = step
 
     def _describe(self, loss: Optional[SupportsFloat], null: bool) -> dict[str, Prints]:
@@ -139,26 +152,35 @@ class Drill:
             "buffers": prints_of({name: tensors.all[i] for name, i in tensors.buffer_indexes.items()}),
         }
 
+    def _note_rounding(self, first: Prints, now: Prints) -> None:
+        """Leaves the largest difference of the gradients for the step's report, unless they count as the same."""
+        share, name = max(((x, name) for name, x in differences(first, now, NOISE).items()), default=(0, ""))
+        if share > GPU_TOLERANCE:
+            file = self._file(self._due.step, "rounded")
+            self._folder.write(file.name, f"the gradient of {name} differs by {100 * share:.1f} %")
+
     def _compare(self, first: dict[str, Prints], now: dict[str, Prints]) -> list[str]:
         """Returns the differences between two computations of a unit, in words."""
-        tolerance = TOLERANCE if all(t.device.type == "cpu" for t in self._tensors.all) else GPU_TOLERANCE
+        on_cpu = all(t.device.type == "cpu" for t in self._tensors.all)
+        tolerance = TOLERANCE if on_cpu else GPU_TOLERANCE
+        of_gradients = tolerance if on_cpu or kernels_are_deterministic() else ROUNDING
         found = []
         if first_difference(first["batch"], now["batch"], TOLERANCE):
             found.append("another batch")
         if group := first_difference(first["rates"], now["rates"], TOLERANCE):
             what = group.partition(":")[0]
             found.append(f"the {what} {now['rates'][group][0]:.6g} instead of {first['rates'][group][0]:.6g}")
-        if name := first_difference(first["gradients"], now["gradients"], tolerance, NOISE):
+        if name := first_difference(first["gradients"], now["gradients"], of_gradients, NOISE):
             found.append(f"another gradient of {name}")
         if name := first_difference(first["buffers"], now["buffers"], tolerance):
             found.append(f"another value of the buffer {name}")
         return found
 
-    def _fail(self, differences: list[str]) -> None:
+    def _fail(self, found: list[str]) -> None:
         self._folder.write(
             "differs",
             f"job {self._member.job!r}: drill at step {self._due.step}: a restarted process has "
-            f"{' and '.join(differences)}, so a restart changes the result: count steps with opt.version, "
+            f"{' and '.join(found)}, so a restart changes the result: count steps with opt.version, "
             "seed what is drawn before the loop, and pass other state of the loop as store= "
             "(which averages tensors over the ranks, so it cannot keep a rank's own hidden state)",
         )

@@ -6,6 +6,7 @@ It is empty when the run begins. The launcher's side is cmd/internal/launch/dril
     JOB.STEP.killed-INDEX      The launcher's process INDEX has been killed at the step.
     JOB.STEP.rank-RANK-MEMBER  The fingerprints of a unit, from one member of a process group.
     JOB.STEP.same              The job has passed the step.
+    JOB.STEP.rounded           How a gradient of the step differs, if the device's rounding may explain that.
     restart-INDEX              The launcher should restart the process, and not count that as a crash.
     away-INDEX                 That restart has to wait while this file exists.
     present-INDEX              The name of the job that the process has joined since its last start.

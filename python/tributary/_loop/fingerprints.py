@@ -48,15 +48,22 @@ def _of_tensor(t: torch.Tensor) -> list[float]:
     return [float(values.norm()) / math.sqrt(values.numel()), *sample(values).tolist()]
 
 
-def first_difference(these: Prints, those: Prints, tolerance: float, floor: float = 0) -> Optional[str]:
-    """Returns the name of the first value that differs by more than `tolerance` of its size, or None.
+def differences(these: Prints, those: Prints, floor: float = 0) -> dict[str, float]:
+    """Returns by how much of its size each value differs.
 
     A value counts as at least `floor` times as large as the largest one. A missing value counts as zeros.
     """
     least = floor * max((math.hypot(*x) for x in these.values()), default=0)
+    found = {}
     for name in {**these, **those}:
         a = these.get(name, [0.0] * len(those.get(name, ())))
         b = those.get(name, [0.0] * len(a))
-        if len(a) != len(b) or math.dist(a, b) > tolerance * max(least, math.hypot(*a)):
-            return name
-    return None
+        size = max(least, math.hypot(*a))
+        if a != b:
+            found[name] = math.dist(a, b) / size if size and len(a) == len(b) else math.inf
+    return found
+
+
+def first_difference(these: Prints, those: Prints, tolerance: float, floor: float = 0) -> Optional[str]:
+    """Returns the name of the first value whose entry in `differences` exceeds `tolerance`, or None."""
+    return next((name for name, share in differences(these, those, floor).items() if share > tolerance), None)
