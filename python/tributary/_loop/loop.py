@@ -21,6 +21,7 @@ from .late import LateGradients
 from .member import Member
 from .mixing import Mixing
 from .notes import Notes
+from .overflows import Overflows
 from .overlap import Overlap
 from .rates import Rates
 from .replay import Replay
@@ -55,6 +56,7 @@ class Loop:
         self.overlap = Overlap(member, self.tensors, notes, rates, self.replay)
         self.drill = Drill(member, description, self.tensors, rates)
         self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
+        self.overflows = Overflows(member)
         self._late = LateGradients(member, description, self.tensors.all)
         self.generators = generators(self._devices())
         self.draws = Draws(self.generators[-1])
@@ -103,7 +105,7 @@ class Loop:
         member = self.member
         self.tensors.install(lambda: member.own_session.final(), stored=True)
         self.due.version, self.due.leads = member.ask(lambda session: (session.version, session._leads))
-        self.due.end = end
+        self.due.end = type(end)(*end.args)  # The traceback of the original would keep the model on its device.
         self.drill.pulled()
         if member.leads and member.session is not None:
             lead_last(member.job, member.connection, finished=type(end) is Done)

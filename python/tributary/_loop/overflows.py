@@ -1,0 +1,46 @@
+"""Notices a rank that adds nothing to the job because all its gradients overflow."""
+
+import logging
+import os
+import socket
+
+from .._base import launchers
+from .member import Member
+from .scaling import calling_scaler
+
+log = logging.getLogger("tributary")
+
+MOST_DROPPED = 50  # gradients in a row; client/dropped.go has the same limit for `on_bad: null`
+
+
+class Overflows:
+    """Warns once of each rank whose gradients a scaler keeps dropping."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._in_a_row: dict[int, int] = {}  # by rank
+        self._warned: set[int] = set()
+        self._was_finite = False
+
+    def note(self, dropped: bool) -> None:
+        """Counts the gradient of the rank that is due."""
+        rank = self._member.due.rank
+        count = self._in_a_row[rank] = self._in_a_row.get(rank, 0) + 1 if dropped else 0
+        self._was_finite |= not dropped
+        if count < MOST_DROPPED or rank in self._warned or self._member.session is None or self._seeks_first_scale():
+            return
+        self._warned.add(rank)
+        log.warning(
+            "job %r: the last %d gradients of rank %d in process %d (pid %d on %s) were not finite, so the job trains "
+            "without that rank: check its device and data, or the learning rate if all ranks say so",
+            self._member.job,
+            count,
+            rank,
+            launchers.local_index() or 0,
+            os.getpid(),
+            socket.gethostname(),
+        )
+
+    def _seeks_first_scale(self) -> bool:
+        scaler = None if self._was_finite else calling_scaler()
+        return scaler is not None and scaler.get_scale() > 1
