@@ -9,6 +9,7 @@ class Reader(NamedTuple):
 
     package: str  # the top package of its module
     through: list[str]  # the functions that have passed the value on to it, the innermost first
+    place: tuple[str, int]  # its file and line
 
 
 def outer_reader(frame: types.FrameType, packages: Container[str], forwarders: Container[str]) -> Reader:
@@ -17,7 +18,7 @@ def outer_reader(frame: types.FrameType, packages: Container[str], forwarders: C
     while _package(frame) in packages and frame.f_code.co_name in forwarders and frame.f_back is not None:
         through.append(frame.f_code.co_name)
         frame = frame.f_back
-    return Reader(_package(frame), through)
+    return Reader(_package(frame), through, (frame.f_code.co_filename, frame.f_lineno))
 
 
 def _package(frame: types.FrameType) -> str:

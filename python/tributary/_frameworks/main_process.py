@@ -22,8 +22,8 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     equals `optimizer.leads`, so the framework saves and logs only in that process. In the other processes,
     `wait_for_everyone()` and `barrier()` return when the main process has reached the same call.
 
-    The framework still counts one process. Use `optimizer.ranks` in place of `num_processes` or `world_size`, and do
-    not pass a scheduler to `accelerator.prepare`. With several ranks, each of these gets a warning.
+    The framework still counts one process. Use `tributary.world_size()` in place of `num_processes` or `world_size`,
+    and do not pass a scheduler to `accelerator.prepare`. With several ranks, each of these gets a warning.
 
     Args:
         optimizer: The result of `wrap`.
@@ -38,7 +38,7 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
             "want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)"
         )
     role = Role(Barrier(str(folder), optimizer.job, optimizer._submission, ARRIVAL))
-    role.world = World(optimizer.job, optimizer.ranks, "opt.ranks, or before wrap by the ranks= that you pass")
+    role.world = World(optimizer.job, optimizer.ranks)
     if hasattr(framework, "wait_for_everyone"):
         role.take_accelerate()
         counts["num_processes"].report_early_read(role.world)

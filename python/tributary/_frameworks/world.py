@@ -1,4 +1,7 @@
-"""Warns a script that relies on the number of processes of Accelerate or Lightning, without importing either."""
+"""Warns a script that relies on the number of processes of Accelerate or Lightning, without importing either.
+
+`_loop/world_check.py` checks the source of every script. This module adds the reads that only a run can tell apart.
+"""
 
 import functools
 import sys
@@ -8,18 +11,9 @@ from typing import Any, Callable, Optional
 from .._base.imports import after_import
 from .._base.once import WarnOnce
 from .._base.readers import outer_reader
+from .._base.script_files import FRAMEWORKS
 
-OWN_PACKAGES = (
-    "accelerate",
-    "lightning",
-    "lightning_fabric",
-    "pytorch_lightning",
-    "transformers",
-    "trl",
-    "sentence_transformers",
-    "tributary",
-)
-# The functions of those packages that only pass the number on.
+# The functions of the frameworks that only pass the number on.
 _FORWARDERS = ("world_size", "num_processes", "__getattr__", "__get__")
 # For each module that keeps a number of processes: the attribute, and the classes whose instances have it.
 _COUNTS = {
@@ -32,11 +26,9 @@ _COUNTS = {
 class World:
     """Warns a script that relies on its framework's number of processes, which does not count the job's ranks."""
 
-    def __init__(self, job: str = "", ranks: int = 1, instead: str = "") -> None:
-        """`instead` says where the script finds the number of ranks."""
+    def __init__(self, job: str = "", ranks: int = 1) -> None:
         self._job = job
         self._ranks = ranks
-        self._instead = instead
         self._warn = WarnOnce()
 
     def note_read(self, name: str, size: int) -> None:
@@ -44,12 +36,11 @@ class World:
         if self._ranks > 1:
             self._warn(
                 "job %r: %s is %d, although a step has the batches of %d ranks: "
-                "scale batches and rates by %s, and count a schedule in optimizer steps",
+                "scale batches and rates by tributary.world_size(), and count a schedule in optimizer steps",
                 self._job,
                 name,
                 size,
                 self._ranks,
-                self._instead,
             )
 
     def note_scheduler(self, prepared: Any) -> None:
@@ -83,8 +74,8 @@ class Count:
         if self._name not in vars(instance):
             raise AttributeError(self._name)
         size: int = vars(instance)[self._name]
-        reader = outer_reader(sys._getframe(), OWN_PACKAGES, _FORWARDERS)
-        if reader.package not in OWN_PACKAGES:
+        reader = outer_reader(sys._getframe(), FRAMEWORKS, _FORWARDERS)
+        if reader.package not in FRAMEWORKS:
             names = [self._name, *(name for name in reader.through if not name.startswith("__"))]
             self._note_read(names[-1], size)
         return size

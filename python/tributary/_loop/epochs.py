@@ -8,16 +8,16 @@ from torch.utils.data import DataLoader
 
 from .._base.arguments import whole_number
 from .._base.readers import outer_reader
-from .._launch.lengths import assume_ranks
+from .._base.script_files import PROGRESS_BARS
+from .._launch.lengths import assume_size
 from ..batches import Loader, Position, has_index, refuse_order, seed_or_default, shuffled
 from ..errors import Invalid
 from .given_loader import source_of
 from .member import Member
+from .world_check import LengthCheck
 
 if TYPE_CHECKING:
     from ..torch import Optimizer
-
-PROGRESS_BARS = ("tqdm", "rich", "fastprogress", "alive_progress", "progressbar")  # They only display a length.
 
 
 def epoch_steps(
@@ -33,10 +33,8 @@ def epoch_steps(
     Args:
         dataset: The `DataLoader`, the data set, or the number of its examples.
         batch_size: The number of examples in one batch of one rank, by default 32. Leave it out with a `DataLoader`.
-        ranks: The job's number of ranks, by default those of the launcher's job if that exists, or else `--ranks` of
-            `tributary run` or the number of launched processes.
-            If you pass `ranks` to `wrap`, pass it here too. With DDP or FSDP2, pass the job's ranks multiplied by the
-            number of processes in one process group.
+        ranks: The number of batches that a step averages, by default `world_size()`. If you pass `ranks` to `wrap`,
+            pass it here too. With DDP or FSDP2, multiply it by the number of processes in one process group.
         accumulate: For gradient accumulation, the number of batches that your loop reads before each `step()`.
         drop_last: Whether to drop an epoch's incomplete last step. Pass the same value as to `Optimizer.epochs`.
     """
@@ -48,7 +46,7 @@ def epoch_steps(
     if source.sampler is not None:
         n = len(source.sampler) * source.size
     per_step = whole_number("batch_size", source.size) * whole_number("accumulate", accumulate)
-    per_step *= assume_ranks() if ranks is None else whole_number("ranks", ranks)
+    per_step *= assume_size() if ranks is None else whole_number("ranks", ranks)
     steps = n // per_step if drop_last else -(-n // per_step)
     if not steps:
         advice = "leave out drop_last, or lower batch_size" if n else "check the data"
@@ -81,14 +79,15 @@ class Epochs(Loader):
         self.given = source.loader
         self._member = member = optimizer._loop.member
         self._due = member.due
-        processes = member.ranks * member.site.size
+        processes = member.world_size
         self.steps = epoch_steps(
             dataset, None if is_loader else batch_size, processes, accumulate=accumulate, drop_last=drop_last
         )
         seed = seed_or_default(optimizer, source.seed, source)
         shuffle = shuffle and source.shuffle
+        check = LengthCheck(member, source)
         super().__init__(
-            optimizer, source.dataset, source.size, seed, source.options, accumulate, shuffle, source.sampler
+            optimizer, source.dataset, source.size, seed, source.options, accumulate, shuffle, source.sampler, check
         )
         self.ends = 0  # how often the loop has completed the body of an epoch
         self._origin = 0  # the step at which this data set began
@@ -247,7 +246,19 @@ class Epochs(Loader):
 
     def _warn_of_length(self) -> None:
         whole, rest = divmod(self._member.steps - self._origin, self.steps)
-        if rest and self._member.leads:
+        assumed = self._member.session._assumed if self._member.session is not None else None
+        if not self._member.leads:
+            return
+        if assumed is not None and assumed.by_epoch_steps and assumed.counted != self._member.world_size:
+            self._member.warn(
+                "job %r trains %.4g epochs, because tributary.epoch_steps assumed a world size of %d, and the job has "
+                "another: pass ranks=%d to epoch_steps",
+                self._member.job,
+                self._first + whole + rest / self.steps,
+                assumed.counted,
+                self._member.world_size,
+            )
+        elif rest:
             self._member.warn(
                 "job %r ends after %d of the %d steps of epoch %d: "
                 "for whole epochs pass steps=%d, which tributary.epoch_steps(…) helps to compute",

@@ -5,6 +5,7 @@ from typing import Callable, Optional, TypeVar
 from .._base.once import WarnOnce
 from .._base.watchdog import watch_group
 from .._launch.job_queries import connection_of
+from .._launch.lengths import note_joined, take_assumed
 from ..errors import TributaryError
 from ..model import Named, first_value, own_name
 from ..session import Session, Views
@@ -51,6 +52,9 @@ class Member:
         self.rule: str = facts["rule"]
         self.phases: int = facts["phases"]
         self.needs_closure: bool = facts["derives"] or self.phases > 1
+        self.world_size = self.ranks * site.size  # the batches of a step
+        take_assumed()  # The first process has done so in its session, and the others must get the same answers.
+        note_joined(self)
 
     def _open(self, description: JobDescription, initial: Named, state: Optional[InitialState]) -> dict:
         buffers = description.tensors.buffers
@@ -92,6 +96,11 @@ class Member:
     def worker(self) -> Worker:
         """The Go process behind `own_session`."""
         return self.own_session._worker
+
+    @property
+    def trains(self) -> bool:
+        """Whether the job goes on, and this process has not left it."""
+        return not self.closed and not self.due.ended
 
     @property
     def leads(self) -> bool:

@@ -232,7 +232,7 @@ class Trainer(transformers.Trainer):
             self._checkpoint_state = TrainerState.load_from_json(os.path.join(checkpoint, TRAINER_STATE_NAME))
             self._first_step = self._checkpoint_state.global_step
         if self._role is not None:
-            self._role.world = World(self.job, ranks, "the number that you pass to the Trainer as ranks=")
+            self._role.world = World(self.job, ranks)
         self._step_examples = self._train_batch_size * args.gradient_accumulation_steps * args.world_size * ranks
         self._seed = args.seed if args.data_seed is None else args.data_seed
         self._sampled = self._sample(ranks)

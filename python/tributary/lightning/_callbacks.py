@@ -3,7 +3,7 @@
 import logging
 from typing import Any, Optional
 
-from .._frameworks.world import OWN_PACKAGES
+from .._base.script_files import FRAMEWORKS
 from .._loop.fingerprints import Prints, prints_of
 
 log = logging.getLogger("tributary")
@@ -17,7 +17,7 @@ class CallbackWatch:
 
     def __init__(self, job: str, callbacks: list[Any]) -> None:
         self._job = job
-        self._watched = [c for c in callbacks if c.state_dict.__module__.partition(".")[0] not in OWN_PACKAGES]
+        self._watched = [c for c in callbacks if c.state_dict.__module__.partition(".")[0] not in FRAMEWORKS]
         self._before: Optional[list[Prints]] = None
         self._batches = 0
 

@@ -123,7 +123,7 @@ class Fit:
             found = job_queries.describe(self._job, self._connection)
             self._ranks = self._given_ranks or (found.ranks if found else launcher_ranks())
             warn_of_batch_norm(self._trainer, self._job, self._ranks)
-            self._role.world = World(self._job, self._ranks, "the number that you pass to adopt as ranks=")
+            self._role.world = World(self._job, self._ranks)
             barrier = Barrier(setup_folder(self._trainer, self._job, found), self._job, "setup", ARRIVAL)
             self._setup_lead.begin(self._job, self._connection, barrier)
 
