@@ -221,6 +221,8 @@ class Epochs(Loader):
         epoch = self.due_epoch()
         if epoch is not None:
             self._warn_of_length()
+            if self.step_in_epoch() == 0:  # The loop may set a rate before the epoch's first batch.
+                self._loop.rates.begin()
         while epoch is not None:
             turn = self._due.turn
             yield epoch, Epoch(self, epoch, self._member)

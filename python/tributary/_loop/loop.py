@@ -157,6 +157,7 @@ class Loop:
         self.rates.step_forward()
         self.replay.begin(late)
         if not late and member.kind.checks_changes:
+            self.rates.begin()
             self.changes.begin()
             self.mixing.begin()
 

@@ -52,6 +52,9 @@ class Rates:
         """Reports whether the loop has put rates into `param_groups` that the job will not use."""
         return [group["lr"] for group in self._groups] != self._shown
 
+    def begin(self) -> None:
+        """Takes note that whatever the loop writes from now on is meant for the unit that is due."""
+
     def fix(self) -> None:
         """Decides `for_push`. It stays None for a job with its own schedule."""
 

@@ -12,7 +12,8 @@ from .._loop.rates import EpochClock, Rates
 from ..errors import Invalid
 from . import schedulers
 from .groups import MOST_GROUPS, JobGroups
-from .overrides import INITIAL, NAMES, Overrides, job_options
+from .hand_rates import HandRates, overrules
+from .overrides import INITIAL, NAMES, Overrides, job_options, write
 from .rate_check import RateCheck
 
 
@@ -44,6 +45,10 @@ class LoopRates(Rates):
         self._stored = description.store.objects if description.stores_scheduler else []
         self._origin: Optional[dict] = None  # the schedulers' counts at step 0
         self._by_hand = False  # whether the search has found no scheduler, and none is stored
+        self._found: list = []  # the schedulers that do not follow a metric
+        self._has_plateaus = False
+        self._hand = HandRates()
+        self._moved_to = -1  # the step of the last unit
         self._check = RateCheck(member, notes, self._rates())
         values = self._overrides.changed(self._groups)
         self._other_checks = {
@@ -64,6 +69,10 @@ class LoopRates(Rates):
     def step_forward(self) -> None:
         if self._schedulers is not None:
             self._schedulers.step_forward()
+
+    def begin(self) -> None:
+        if self.finds_schedulers or self._schedulers is not None:
+            self._hand.begin(self._groups)
 
     def fix(self) -> None:
         self.step_forward()
@@ -128,12 +137,53 @@ class LoopRates(Rates):
                 group.update({k: saved[k] for k in ("lr", "initial_lr", *saved.get(INITIAL, ())) if k in saved})
 
     def _move_schedulers(self) -> None:
-        """Moves the schedulers to the job's step."""
+        """Moves the schedulers to the job's step, and keeps the values that the loop has written for this unit."""
+        due = self._due
         if self.finds_schedulers:
-            self._find_schedulers()
+            self._found = schedulers.find(self._groups)
+        writes = self._hand.take(self._found, expected=self._notes.of_rank().get("overruled", False))
+        for w in writes:
+            w.undo()
+        if self.finds_schedulers:
+            self._adopt_schedulers(self._found)
+        known = self._known_rates()
+        self._follow_step(known)
+        if self._schedulers is None or due.step != self._moved_to:  # Later units of a step get the first one's values.
+            for w in writes:
+                w.redo()
+        for group, lr in zip(self._groups, known.get(due.step, ())):
+            write(group, "lr", lr)
+        self._moved_to = -1 if due.watches else due.step
+        if self._schedulers is not None:
+            if writes or known:
+                self._schedulers.remember()
+            self._note_overruling()
+        if self._plateaus is not None:
+            self._plateaus.catch_up(self._notes.of_rank().get("plateaus"), always=due.replays)
+            self._notes.of_rank()["plateaus"] = self._plateaus.save()
+
+    def _known_rates(self) -> dict[int, list[float]]:
+        """Returns the rates of the rank's last push by their step, if the schedulers alone cannot compute them."""
+        needed = self._schedulers is not None and "overruled" in self._notes.of_rank()
+        extended = self._notes.extended_at(self._due.step + self._due.replays)  # The schedule may be another one.
+        return self._check.last_pushed() if needed and not extended else {}
+
+    def _note_overruling(self) -> None:
+        """Notes whether the loop has replaced a rate of its schedulers. A loop that never does gets no note."""
+        if self._has_plateaus or self._due.watches:
+            return
+        notes = self._notes.of_rank()
+        overruled = overrules(self._groups, self._found)
+        if overruled or "overruled" in notes:
+            notes["overruled"] = overruled
+
+    def _follow_step(self, known: dict[int, list[float]]) -> None:
+        if self._schedulers is None:
+            return
+        self._schedulers.known = known
         if self._origin is not None and self._due.step == 0:
             self._notes.of_rank()["schedulers"] = self._origin
-        if self._schedulers is not None and not self._schedulers.follow(self._due.step):
+        if not self._schedulers.follow(self._due.step):
             self._schedulers = None
             self._member.warn(
                 "job %r: the loop does not step its scheduler once after every optimizer step, "
@@ -143,9 +193,6 @@ class LoopRates(Rates):
             )
         if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.per_epoch:
             self._notes.of_rank()["per_epoch"] = self._schedulers.per_epoch
-        if self._plateaus is not None:
-            self._plateaus.catch_up(self._notes.of_rank().get("plateaus"), always=self._due.replays)
-            self._notes.of_rank()["plateaus"] = self._plateaus.save()
 
     def _take_rates(self) -> None:
         """Makes the rates in `param_groups` those of the next push."""
@@ -162,14 +209,14 @@ class LoopRates(Rates):
         self.for_push = None if wanted == self._due.lr else wanted
         self._tables.warn_of_rate(self._optimizers, self._due.lr[0], wanted[0])
 
-    def _find_schedulers(self) -> None:
+    def _adopt_schedulers(self, found: list) -> None:
         self.finds_schedulers = False
-        found = schedulers.find(self._groups)
         epochs = self.epochs()
         plateaus = schedulers.find(self._groups, metric=True) if epochs is not None else []
         if self._stored:
             self._refuse_unstored([*found, *plateaus])
             return
+        self._has_plateaus = bool(plateaus)
         self._by_hand = not found and not plateaus
         if found:
             self._follow(found, epochs)

@@ -30,7 +30,11 @@ def read(group: dict, key: str) -> float:
 
 def write(group: dict, key: str, value: float) -> None:
     """Sets the number that `read` returns."""
-    if read(group, key) != value:
+    if read(group, key) == value:
+        return
+    if key == "lr" and hasattr(group[key], "fill_"):  # A loop may keep its rate in a tensor.
+        group[key].fill_(value)
+    else:
         group[key] = (value, *group[key][1:]) if key == "betas" else value
 
 

@@ -63,6 +63,11 @@ class RateCheck:
                 self._compare(due.step - 1, before, rates, "for the next step")
         notes[self._key] = due.step, rates, None if noted_at is None else moved
 
+    def last_pushed(self) -> dict[int, list[float]]:
+        """Returns the rates of the due rank's last push by their step, if the notes have them."""
+        note = self._notes.of_rank().get(self._key)
+        return {} if note is None else {max(note[0], self._due.step - (not self._due.replays)): note[1]}
+
     def take_doubt(self) -> str:
         """Returns the last difference that was found since the last call, or ""."""
         doubt = self._doubt

@@ -47,6 +47,19 @@ def _parts(scheduler: Any) -> list[Any]:
     return [scheduler, *(part for inner in getattr(scheduler, "_schedulers", ()) for part in _parts(inner))]
 
 
+def last_rates(schedulers: Sequence[Any]) -> dict[int, list[float]]:
+    """Returns the rates that the schedulers have set last, by the id of the group.
+
+    A scheduler that keeps no record is taken to have set the present rates.
+    """
+    rates: dict[int, list[float]] = {}
+    for scheduler in schedulers:
+        groups = scheduler.optimizer.param_groups
+        for group, lr in zip(groups, getattr(scheduler, "_last_lr", None) or [g["lr"] for g in groups]):
+            rates.setdefault(id(group), []).append(float(lr))
+    return rates
+
+
 class _Saved(NamedTuple):
     step: int
     fields: list[dict]
@@ -58,6 +71,10 @@ class SchedulerReplay:
     """Moves schedulers to any step: forwards by stepping them, and backwards by replaying from a saved state.
 
     A subclass says in `_pass` which schedulers a step advances.
+
+    Attributes:
+        known: The rates that some steps really had. Most schedulers compute a rate from the previous one, so a move
+            continues from these.
     """
 
     def __init__(self, schedulers: Sequence[Any], groups: Callable[[], Sequence[dict]], step: int = 0) -> None:
@@ -65,6 +82,7 @@ class SchedulerReplay:
         self._schedulers = schedulers
         self._groups = groups
         self._step = step
+        self.known: dict[int, list[float]] = {}
         self._parts = [part for s in schedulers for part in _parts(s)]
         self._origin = self._first = self._recent = self._save()
 
@@ -77,6 +95,8 @@ class SchedulerReplay:
         if step > self._step:
             with _without_warnings():
                 for passed in range(self._step, step):
+                    for group, lr in zip(self._groups(), self.known.get(passed, ())):
+                        write(group, "lr", lr)
                     self._pass(passed)
             self._step = step
 
@@ -163,7 +183,8 @@ class Schedulers(SchedulerReplay):
         """Returns how often the loop steps each scheduler before a step of the job."""
         return [step] * len(self._schedulers)
 
-    def _remember(self) -> None:
+    def remember(self) -> None:
+        """Saves the present state as that of the present step."""
         if self._recent.step != self._step:
             self._previous = self._recent
         self._recent = self._save()
@@ -204,7 +225,7 @@ class Schedulers(SchedulerReplay):
             self._step += 1
         self.move(step)
         if again:
-            self._remember()
+            self.remember()
         self._expected = [count + 1 for count in self._counts()]
         return True
 
@@ -295,7 +316,7 @@ class EpochSchedulers(Schedulers):
                 self._restore(self._recent)
         self.move(step)
         self._step = step  # A rollback may go back further than the first saved state.
-        self._remember()
+        self.remember()
         self._expected = self._counts()
         return True
 
