@@ -88,7 +88,7 @@ TABLE = {
     "stopping": {
         "none": Idiom(),
         "never": Idiom(epoch_end="if leads() and validate(model) < 0: stop()"),
-        "by the leader": Idiom(epoch_end="if leads() and epoch >= 1: stop()", may_say="may not have run in a leading process"),
+        "by the leader": Idiom(epoch_end="if leads() and epoch >= 1: stop()"),
         "at a step": Idiom(after_step="if version() >= 4: stop()"),
     },
     "zero_grad": {"none": Idiom(after_step="opt.zero_grad(set_to_none=True)"), "zeros": Idiom(after_step="opt.zero_grad(set_to_none=False)")},

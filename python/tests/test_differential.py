@@ -200,6 +200,8 @@ class Run:
             return pid
         try:
             os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
+            if not first:
+                os.environ["TRIBUTARY_RUN_RESTARTED"] = "1"
             if self.drill:
                 os.environ["TRIBUTARY_LOCAL_WORLD_SIZE"] = str(self.processes)
                 os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})

@@ -43,6 +43,8 @@ class Due:
     begun: Optional[int] = None  # the last turn that `Loop.begin` has prepared
     stop_at: Optional[int] = None  # the step at which the script has called stop()
     end: Optional[Done] = None  # the reason why nothing is due any more
+    unled: Optional[int] = None  # the first step of an epoch, if this process did not end the previous one as leader
+    turns_back: bool = False  # whether the loop is leaving that epoch only because of `owes_epoch_end`
 
     # The present unit.
     examples: float = 1  # its weight, as far as that is known before step()
@@ -55,6 +57,11 @@ class Due:
     def replays(self) -> bool:
         """Whether the present unit is the rehearsal of a step that the job has made."""
         return self.postponed is not None
+
+    @property
+    def owes_epoch_end(self) -> bool:
+        """Whether this process has to repeat the end of the previous epoch before it leads; see `EpochEnds`."""
+        return self.unled == self.step and self.leads and self.left[:1] == [0] and not self.phase and not self.ended
 
     @property
     def rank(self) -> int:

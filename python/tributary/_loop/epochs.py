@@ -1,7 +1,7 @@
 """`Optimizer.epochs`: passes over a data set that begin and end at fixed steps of the job."""
 
 import sys
-from typing import TYPE_CHECKING, Any, Iterable, Iterator, Optional, Sized, Union
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Optional, Sized, Union
 
 import numpy as np
 from torch.utils.data import DataLoader
@@ -12,6 +12,7 @@ from .._base.script_files import PROGRESS_BARS
 from .._launch.lengths import assume_size
 from ..batches import Loader, Position, has_index, refuse_order, seed_or_default, shuffled
 from ..errors import Invalid
+from .epoch_ends import EpochEnds
 from .given_loader import source_of
 from .member import Member
 from .world_check import LengthCheck
@@ -93,7 +94,7 @@ class Epochs(Loader):
         self._origin = 0  # the step at which this data set began
         self._first = 0  # the number of the epoch at that step
         self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
-        self._leads: Optional[bool] = None  # whether this process led in its last unit
+        self._epoch_ends = EpochEnds(self._loop)
         self._fetcher: list = []
         self._restarts = False  # whether each epoch starts loader processes; the jobs of release 0.3.0 keep theirs
         # The last step shares what is left among its batches. If they would have under two examples, the step before
@@ -165,33 +166,39 @@ class Epochs(Loader):
         n = len(self.dataset)
         rank = self._due.rank
         step = self._due.step
-        self._note_lead(step)
+        self._epoch_ends.note_lead(self._ended_epoch())
         if self._member.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
             parts = (
                 self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size)
             )
             self._due.examples = sum(end - start for start, end in parts if start < n)
 
-    def _note_lead(self, step: int) -> None:
-        """Says what a process lacks that takes the lead from another one."""
-        led = self._leads
-        self._leads = self._member.leads
-        if led or not self._member.leads or not step:
-            return
-        if led is not None:
-            self._member.warn(
-                "job %r: this process leads from step %d on, without the variables that the last one changed under "
-                "if opt.leads, such as a best metric, unless store= or a file keeps them",
-                self._member.job,
-                step,
-            )
-        if (step - self._origin) % self.steps == 0 and not self._due.replays and not self._loop.notes.extended_at(step):
-            self._member.warn(
-                "job %r: the code after the batches of epoch %d, such as its validation, "
-                "may not have run in a leading process, and is not repeated",
-                self._member.job,
-                self.epoch_of(step) - 1,
-            )
+    def _ended_epoch(self) -> Optional[int]:
+        """Returns the epoch that has ended just before the due step, unless the job had finished there."""
+        due = self._due
+        if due.ended or due.replays or not due.step or self.step_in_epoch() or self._loop.notes.extended_at(due.step):
+            return None
+        return self._first + (due.step - self._origin) // self.steps - 1
+
+    def _next_epoch(self, between_epochs: Callable[[], None]) -> Optional[int]:
+        """Returns the epoch that the loop runs next. That is the previous one if its end is owed."""
+        self.due_epoch()
+        ended = self._ended_epoch()
+        if ended is None or self._due.step == self._origin:
+            self._epoch_ends.forget()
+            return self.due_epoch()
+        if not self._due.owes_epoch_end:
+            between_epochs()
+        if self._due.owes_epoch_end:
+            self._epoch_ends.repeat(ended)
+        return self.due_epoch()
+
+    def _lasts(self, epoch: int) -> bool:
+        """Reports whether the loop gets another unit in an epoch."""
+        if self._due.unled != self._due.step:
+            self._epoch_ends.forget()
+        self._due.turns_back = self._due.owes_epoch_end
+        return not self._due.turns_back and self.due_epoch() == epoch
 
     def due_epoch(self) -> Optional[int]:
         """Returns the epoch of the work that is due, or None if the job has ended."""
@@ -215,10 +222,16 @@ class Epochs(Loader):
                 self._member.job,
                 epoch,
             )
-        return self.batches(lambda: self.due_epoch() == epoch, self._fetcher)
+        return self.batches(lambda: self._lasts(epoch), self._fetcher)
 
     def __iter__(self) -> Iterator[tuple[int, "Epoch"]]:
-        epoch = self.due_epoch()
+        try:
+            yield from self._all_epochs()
+        finally:
+            self._epoch_ends.forget()
+
+    def _all_epochs(self) -> Iterator[tuple[int, "Epoch"]]:
+        epoch = self._next_epoch(self._epoch_ends.arrive)
         if epoch is not None:
             self._warn_of_length()
             if self.step_in_epoch() == 0:  # The loop may set a rate before the epoch's first batch.
@@ -227,7 +240,7 @@ class Epochs(Loader):
             turn = self._due.turn
             yield epoch, Epoch(self, epoch, self._member)
             before = epoch
-            epoch = self.due_epoch()
+            epoch = self._next_epoch(self._epoch_ends.passed)
             self.ends += 1
             if self._restarts and self.options.get("num_workers") and not self.options.get("persistent_workers"):
                 self._fetcher.clear()  # New loader processes see what the loop changes in the data set.

@@ -39,6 +39,7 @@ class Loop:
     Attributes:
         follows: Whether the loop computes the unit that is due, or the job does not rely on that.
         asks: Whether the loop has read `Optimizer.unit`.
+        asks_for_lead: Whether the script has read `Optimizer.leads`.
         loads: Whether the loop takes its batches from a loader of this package, and so ends with the job.
         full_pass: The gradient over all examples of the rank, while a loader yields them.
     """
@@ -64,6 +65,7 @@ class Loop:
             self.draws.seeded()
         self.follows = not description.recomputes
         self.asks = False
+        self.asks_for_lead = False
         self.loads = False
         self.full_pass: Optional[FullPass] = None
         self._seeds_taken = 0  # by seed_next() in the present unit
@@ -325,6 +327,13 @@ class Loop:
 
     def stop(self) -> None:
         """Finishes the job at its present step. A group does that in its next push."""
+        if self.due.turns_back:
+            self.member.warn(
+                "job %r: stop() has no effect here, because this epoch has not been trained yet: "
+                "the loop only leaves it to repeat the end of the previous one",
+                self.member.job,
+            )
+            return
         if self.overlap.copied:
             raise Invalid(f"job {self.member.job!r} has sent a part of this step's gradient: call stop() after step()")
         self.overlap.close()

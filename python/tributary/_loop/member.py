@@ -105,6 +105,8 @@ class Member:
     @property
     def leads(self) -> bool:
         """Whether this process should validate, log and save; see `Optimizer.leads`."""
+        if self.due.owes_epoch_end:
+            return False
         if self.site.sharded:
             return self.due.leads
         return self.session is not None and self.session._leads

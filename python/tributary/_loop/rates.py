@@ -58,6 +58,9 @@ class Rates:
     def fix(self) -> None:
         """Decides `for_push`. It stays None for a job with its own schedule."""
 
+    def rewind(self) -> None:
+        """Makes the replay that is due end with the rates that its step had, whatever the loop has set since."""
+
     def step_back(self) -> None:
         """Gives the loop's schedulers the state of the previous step, until `step_forward`."""
 

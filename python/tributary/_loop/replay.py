@@ -132,6 +132,16 @@ class Replay:
             self._begun = self._missed.step, self._missed.begun
             due.begin_replay()
 
+    def repeat_step(self) -> None:
+        """Makes the previous step due as a replay, from the state of the due rank's last push."""
+        self._notes.expire([self._due.rank])
+        last = self._read()  # During the replay it would be too late to read the notes.
+        if self._active:
+            self._continue_after(last, joins=False)
+        if self._missed is not None:
+            self._begun = self._missed.step, self._missed.begun
+        self._due.begin_replay()
+
     def begin(self, late: bool) -> None:
         """Makes all units of a step begin with the same state. `late` says that the unit has been computed."""
         if not self._active:

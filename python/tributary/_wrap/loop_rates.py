@@ -49,6 +49,7 @@ class LoopRates(Rates):
         self._has_plateaus = False
         self._hand = HandRates()
         self._moved_to = -1  # the step of the last unit
+        self._rewinds = False
         self._check = RateCheck(member, notes, self._rates())
         values = self._overrides.changed(self._groups)
         self._other_checks = {
@@ -61,6 +62,9 @@ class LoopRates(Rates):
             super().show()
         else:
             self._shown = [g["lr"] for g in self._groups]
+
+    def rewind(self) -> None:
+        self._rewinds = True
 
     def step_back(self) -> None:
         if self._schedulers is not None:
@@ -164,7 +168,8 @@ class LoopRates(Rates):
 
     def _known_rates(self) -> dict[int, list[float]]:
         """Returns the rates of the rank's last push by their step, if the schedulers alone cannot compute them."""
-        needed = self._schedulers is not None and "overruled" in self._notes.of_rank()
+        self._rewinds &= self._due.replays
+        needed = self._rewinds or (self._schedulers is not None and "overruled" in self._notes.of_rank())
         extended = self._notes.extended_at(self._due.step + self._due.replays)  # The schedule may be another one.
         return self._check.last_pushed() if needed and not extended else {}
 
