@@ -1,12 +1,13 @@
 """Simulates two GPUs in a torch without CUDA.
 
 All values stay on the CPU, and each storage remembers the device that it stands for. As with CUDA, a non-blocking copy to
-pinned memory arrives only when the host waits for the device that makes it.
+pinned memory arrives only when the host waits for the device that makes it. Memory must stay mapped while it is pinned.
 """
 
 import collections
 import contextlib
 import functools
+import pathlib
 from unittest import mock
 
 import torch
@@ -36,6 +37,14 @@ def resolve(device):
     return device if device == HOST else torch.device("cuda", device.index or 0)
 
 
+def file_at(address):
+    """Returns the inode of the file that is mapped at an address, where the system tells."""
+    maps = pathlib.Path("/proc/self/maps")
+    for span, _, _, _, inode, *_ in map(str.split, maps.read_text().splitlines() if maps.exists() else ()):
+        if address in range(*(int(x, 16) for x in span.split("-"))):
+            return inode
+
+
 class Factories(torch.overrides.TorchFunctionMode):
     """Serves calls with the argument device=."""
 
@@ -54,6 +63,8 @@ class GPUs(TorchDispatchMode):
         self.can_pin = can_pin
         self.error = False
         self.pinned = {}
+        self.files = {}  # by pinned address
+        self.dangling = set()
         self.flags = set()
         self.waits = 0
         self.generators = torch.Generator(), torch.Generator()
@@ -64,22 +75,32 @@ class GPUs(TorchDispatchMode):
         torch.optim.SGD([torch.zeros(1)], lr=1)  # This completes torch's imports.
         cuda = mock.patch.multiple(
             torch.cuda, synchronize=self.synchronize, cudart=lambda: self, device_count=lambda: 2,
-            device=contextlib.nullcontext, default_generators=self.generators)
+            init=lambda: None, device=contextlib.nullcontext, default_generators=self.generators,
+            manual_seed_all=lambda seed: [g.manual_seed(seed) for g in self.generators])
         tensor = mock.patch.multiple(
             torch.Tensor, device=property(device_of), is_cuda=property(lambda t: device_of(t) != HOST),
             to=lambda *args, **options: self.move(*args, **options), cpu=lambda t: self.move(t, HOST))
         with cuda, tensor, Factories(), self:
             yield self
+        self.find_dangling()
+        assert not self.dangling, "a range was still registered after it was unmapped"
+
+    def find_dangling(self):
+        """Only takes note, because a destructor would swallow an error."""
+        self.dangling.update(address for address in list(self.pinned) if file_at(address) != self.files[address])
 
     def cudaHostRegister(self, address, size, flags):
+        self.find_dangling()
         assert address not in self.pinned, "the memory is pinned twice"
         self.flags.add(flags)
         self.error = not self.can_pin
         if self.can_pin:
             self.pinned[address] = range(address, address + size)
+            self.files[address] = file_at(address)
         return 801 if self.error else 0
 
     def cudaHostUnregister(self, address):
+        self.find_dangling()
         del self.pinned[address]
 
     def synchronize(self, device=None):
@@ -124,4 +145,17 @@ class GPUs(TorchDispatchMode):
         assert in_backward or all(device_of(t) == device for t in inputs if t.dim()), f"{func} mixes devices"
         if device != HOST and func in READS_VALUES:
             self.synchronize(device)
-        return place(func(*args, **kwargs or {}), device)
+        with self.drawing_on(device if torch.Tag.nondeterministic_seeded in func.tags else HOST):
+            return place(func(*args, **kwargs or {}), device)
+
+    @contextlib.contextmanager
+    def drawing_on(self, device):
+        """Makes the CPU's kernels draw the numbers of a device's generator."""
+        if device == HOST:
+            yield
+            return
+        own, of_host = self.generators[device.index], torch.get_rng_state()
+        torch.set_rng_state(own.get_state())
+        yield
+        own.set_state(torch.get_rng_state())
+        torch.set_rng_state(of_host)

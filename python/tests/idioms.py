@@ -149,6 +149,44 @@ OF_TIMM = {
 LATE_LAYER = Idiom(optimizer=SCHEDULED_OPTIMIZERS["adam"], after_backward="if version() < 10: model.head.weight.grad = None",
                    says="head.weight gets its first gradient in this process at step 10")
 
+# Loops that set rates by hand beside a scheduler. Like the tables below, they are not drawn, so that seeds keep their scripts.
+WARM_UP = f"if version() < 10: {RATE} = 0.005 * (version() + 1)"
+BY_HAND = {
+    "warm-up": Idiom(setup="by_epoch = lr.LambdaLR(inner[0], lambda epoch: 0.5**epoch)", before_forward=WARM_UP, epoch_end="by_epoch.step()"),
+    "warm-up, then a decay of its rate": Idiom(setup="by_step = lr.ExponentialLR(inner[0], 0.9)", before_forward=WARM_UP, after_step="by_step.step()"),
+    "one epoch by hand": Idiom(setup="by_epoch = lr.StepLR(inner[0], 1, 0.5)", epoch_start=f"if epoch == 1: {RATE} = 0.04", epoch_end="by_epoch.step()"),
+    "momentum beside a cycle": SCHEDULES["one cycle"]._replace(before_forward="if version() < 10: inner[0].param_groups[0]['momentum'] = version() / 20 + 0.1"),
+}
+
+# Loops that are sound in a process that stays, to which test_differential.py adds a leader that dies in its validation.
+AT_EPOCH_END = {
+    **TABLE["scheduler"],
+    "decay by hand": Idiom(epoch_end=f"{RATE} *= 0.5"),
+    "stop by the leader": TABLE["stopping"]["by the leader"],
+    "stop by all": Idiom(epoch_end="if epoch == 2: stop()"),
+    "teacher": TABLE["freezing"]["teacher, stored"],
+    "batch norm": TABLE["buffers"]["batch norm"],
+    "stored decay": HIDDEN["decay per epoch"]._replace(optimizer="options['store'] = kept"),
+    "stored anchor": HIDDEN["anchor per epoch"]._replace(optimizer="options['store'] = kept"),
+}
+
+# Lines of scripts for DDP that depend on the number of processes. test_world.py has the script around them.
+WORLD = "(dist.get_world_size() if dist.is_initialized() else 1)"
+SIZED = {
+    "global batch": Idiom(model=f"batch = 8 // {WORLD}", says="use tributary.world_size() where"),
+    "scaled rate": Idiom(model=f"rate *= {WORLD}", says="use tributary.world_size() where"),
+    "collective": Idiom(model="from centring import centre", before_forward="x = centre(x)", says="collectives and SyncBatchNorm reach"),
+    "len(loader)": Idiom(setup="by_step = lr.CosineAnnealingLR(opt, 2 * len(loader))", after_step="by_step.step()", says="len(loader) is"),
+    "warm-up": BY_HAND["warm-up"],
+}
+CENTRING = """import torch.distributed as dist
+def centre(x):
+    total = x.sum(0)
+    if dist.is_initialized():
+        dist.all_reduce(total)
+    return x - total / 8
+"""
+
 SCRIPT = """
 torch.manual_seed(0)
 model, options = Net(), {{}}

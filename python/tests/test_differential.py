@@ -380,6 +380,30 @@ class Differential(unittest.TestCase):
                     self.assertNotRegex(run.said, "--drill|lack|differ|resets it")
                     self.assertEqual("has rejoined" in run.said, "drill" in options, run.said)
 
+    def test_rates_by_hand_beside_a_scheduler(self):
+        """Restarts within the warm-up, at its last step and after it keep torch's result."""
+        for i, name in enumerate(idioms.BY_HAND if LONG else ["warm-up"]):
+            with self.subTest(name):
+                case = self.case(more=idioms.BY_HAND[name])
+                calm = Run(case, f"calm-{i}")
+                torch.testing.assert_close(calm.read("result"), [case.plain(calm.read("batch"))], atol=TOLERANCE, rtol=0)
+                drilled = Run(case, f"drilled-{i}", drill=[1, 6, 8, 9, 11, 12] if LONG else [8, 9, 11], processes=1)
+                self.assertEqual((drilled.differs, drilled.read("result")), ("", calm.read("result")))
+                self.assertNotIn("unless that is intended", drilled.said)
+
+    def test_leader_dies_between_epochs(self):
+        """The other process or a restarted one runs the code under `if opt.leads` once, at the right weights."""
+        saves = "if leads(): save(f'{epoch} at {version()}', [model.head.weight.data])"
+        for i, name in enumerate(idioms.AT_EPOCH_END if LONG else ["stop by the leader"]):
+            with self.subTest(name):
+                idiom = idioms.AT_EPOCH_END[name]
+                case = self.case(more=idiom._replace(epoch_end=f"{saves}\n{idiom.epoch_end}"))
+                calm = Run(case, f"calm-{i}")
+                for victims in [("leader",), (0, 1)][:1 if name == "decay by hand" else 2]:
+                    run = Run(case, f"killed-{i}-{len(victims)}", (victims, 12, "after"))
+                    self.assertEqual((run.kills, run.saved(), run.read("result")), (len(victims), calm.saved(), calm.read("result")), run.said)
+                    self.assertNotRegex(run.said, "--drill|may lack|differs|resets it|may not have run|cannot follow")
+
     def test_own_loaders(self):
         for seed, (name, loop) in enumerate(itertools.product(idioms.LOADERS, ("epochs", "loader")) if LONG else [("weighted", "epochs")]):
             with self.subTest(name, loop=loop):

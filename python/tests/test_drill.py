@@ -14,6 +14,7 @@ import torch
 
 import tributary
 from cluster import long
+from gpus import GPUs
 from test_differential import Run, State, weights
 from test_epochs import Jobs, network, numbered
 from test_run import Launch
@@ -117,6 +118,26 @@ class Scripts(Jobs):
                 state.epochs += 1
 
         self.check(group, processes=2)
+
+    @unittest.skipUnless(hasattr(torch._C, "TensorBase"), "NOT RUN: the simulated GPUs need torch 2.2")
+    def test_rounding_of_a_device(self):
+        def script(job, index, first):
+            torch._C._set_deterministic_algorithms("deterministic" in job)
+            with GPUs().installed():
+                model = network().to(device)
+                opt = self.wrap(model, job, steps=5)
+                for x, _ in opt.loader(numbered(8), 4, seed=0):
+                    opt.zero_grad()
+                    (model(x.to(device)).sum() * (1 if first else factor)).backward()
+                    opt.step()
+
+        self.folder, self.script = tempfile.mkdtemp(dir=self.cluster.dir.name), script
+        for job, device, factor, text in (("slight", "cuda", 1.005, "computes the same"), ("moderate", "cuda", 1.09, "differs by 9.0 %"),
+                                          ("large", "cuda", 1.5, "another gradient"), ("deterministic", "cuda", 1.09, "another gradient"),
+                                          ("host", "cpu", 1.005, "another gradient")):
+            with self.subTest(job):
+                run = Forked(self, job, drill=[3], processes=1)
+                self.assertEqual(re.findall("computes the same|differs by .* %|another gradient", run.said + run.differs), [text])
 
     @long
     @unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers and pytorch_lightning are not installed")

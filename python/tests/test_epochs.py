@@ -3,8 +3,10 @@
 import contextlib
 import logging
 import multiprocessing
+import os
 import threading
 import unittest
+from unittest import mock
 
 import torch
 from torch.optim import lr_scheduler
@@ -156,19 +158,38 @@ class Epochs(Jobs):
                 self.assert_warned(lines, *(f"code after the batches of epoch {step // 3 - 1}" for step in restarts if step % 3 == 0))
 
     def test_taking_the_lead(self):
-        """The leading process leaves instead of validating. The other one says what it lacks."""
+        """The leading process leaves instead of validating. The other one validates, and says what it lacks."""
         def run(model):
             opt = self.wrap(model, steps=9, ranks=2, settings={"workers": 2})
+            led_first = opt.leads
             for epoch, batches in opt.epochs(numbered(24), 4, seed=0):
                 self.accumulated(opt, model, batches, 1)
-                if epoch == 1 and opt._due.ranks == [0]:
+                if epoch == 1 and led_first:
                     break
+                if opt.leads:
+                    validated.append((epoch, opt.version))
             opt.close()
 
+        validated = []
         with warnings() as lines:
             side_by_side(run)
-        self.assert_warned([line for line in lines if line.startswith("job")], "leads from step 6 on, without the variables",
-                           "code after the batches of epoch 1")
+        self.assert_warned([line for line in lines if line.startswith("job")], "takes the lead after epoch 1",
+                           "leads from step 6 on, without the variables")
+        self.assertEqual(validated, [(0, 3), (1, 6), (2, 9)])
+
+    def test_only_a_continued_launch_repeats_the_end_of_an_epoch(self):
+        """Each process leaves after one epoch's end."""
+        def ends(launch, index):
+            model, folder = network(), self.cluster.path(launch)
+            os.makedirs(folder, exist_ok=True)
+            with mock.patch.dict(os.environ, TRIBUTARY_RUN_FOLDER=folder, TRIBUTARY_LOCAL_RANK=str(index)):
+                opt = self.wrap(model, steps=12)
+                for epoch, batches in opt.epochs(numbered(12), 4, seed=0):
+                    self.accumulated(opt, model, batches, 1)
+                    opt.close()
+                    return epoch
+
+        self.assertEqual([ends("first", 0), ends("first", 0), ends("first", 1), ends("second", 0)], [0, 1, 1, 2])
 
     def test_rollback_into_an_earlier_epoch(self):
         results = []

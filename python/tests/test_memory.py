@@ -1,6 +1,7 @@
 """Training on two simulated GPUs: the results, the pinned memory, and how often the host waits."""
 
 import ctypes
+import gc
 import itertools
 import os
 import unittest
@@ -10,6 +11,7 @@ import torch
 
 import tributary
 from cluster import Cluster
+from device_cases import draws_of_closures
 from gpus import GPUs
 from tributary.memory import READ_ONLY
 from tributary.worker import Regions
@@ -77,8 +79,32 @@ class Memory(unittest.TestCase):
 
     def test_memory_that_cannot_be_pinned(self):
         want = self.train(Net(), "plain")
-        with GPUs(can_pin=False).installed():
+        with GPUs(can_pin=False).installed(), self.assertLogs("tributary", "WARNING") as logs:
             self.assertEqual(self.train(Net().spread("cuda:1"), "plain"), want)
+        self.assertEqual(["are slower" in line for line in logs.output], [True])
+
+    def test_an_optimizer_that_is_never_closed(self):
+        """Its memory is unpinned when it is collected, also in a cycle, but not by a forked process."""
+        for in_cycle in False, True:
+            with self.subTest(in_cycle), GPUs().installed() as gpus:
+                model = Net().spread("cuda")
+                opt = self.wrap(model)
+                opt.cycle = opt if in_cycle else None
+                for x in opt.loader(DATA, 8, seed=0):
+                    step(model, opt, x)
+                pid = os.fork()
+                del opt, model
+                gc.collect()
+                if not pid:
+                    os._exit(0 if gpus.pinned else 1)
+                self.assertEqual((os.waitpid(pid, 0)[1], gpus.pinned), (0, {}))
+
+    def test_a_device_that_lists_no_generators(self):
+        """Like Apple's MPS, it has only functions for its state."""
+        with GPUs().installed() as gpus, mock.patch.multiple(
+                torch.cuda, default_generators=(), get_rng_state=lambda device: gpus.generators[device.index].get_state(),
+                set_rng_state=lambda state, device: gpus.generators[device.index].set_state(state)):
+            self.assertEqual(draws_of_closures("cuda:1", nats=self.cluster.nats), [1] * 4)
 
     def test_waits_do_not_grow_with_the_tensors(self):
         def waits(layers, options):

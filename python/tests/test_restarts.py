@@ -226,6 +226,22 @@ class Gradients(Loops):
     def test_changes_beside_a_scaler(self):
         self.assertEqual([self.hears(i, change, torch.amp.GradScaler("cpu", 1000.0)) for i, change in enumerate((flat, clip, halve))], [0, 1, 1])
 
+    @unittest.skipUnless(hasattr(torch.amp, "GradScaler"), "NOT RUN: this torch has no scaler for the CPU")
+    def test_a_rank_that_is_always_dropped(self):
+        for job, scale, bad, examples, warns in (("scaler", 4.0, range(2, 99), 1, True), ("always", 4.0, range(99), 1, True),
+                                                 ("setting", None, range(2, 99), 1, True), ("recovers", 4.0, {*range(99)} - {49}, 1, False),
+                                                 ("empty", 4.0, range(99), 0, False), ("first-scale", 2.0**120, range(53), 1, False)):
+            with self.subTest(job), warnings() as lines:
+                model, scaler = network(), torch.amp.GradScaler("cpu", scale or 1, enabled=bool(scale))
+                opt = self.wrap(model, job, steps=55, ranks=1 + warns, settings={} if scale else {"on_bad": "null"})
+                for x, _ in opt.loader(numbered(16), 4, seed=0):
+                    rank, step = opt.unit
+                    opt.zero_grad()
+                    scaler.scale(loss_of(model, x) * (math.nan if rank == opt.ranks - 1 and step in bad else 1)).backward()
+                    scaler.step(opt, examples=examples)
+                    scaler.update()
+                self.assert_warned([line for line in lines if "finite" in line], *["the last 50 gradients of rank 1 in "] * warns)
+
     def member(self, index, results):
         torch.distributed.init_process_group("gloo", f"file://{self.cluster.path('group')}", rank=index, world_size=2)
         kinds = [torch.nn.parallel.DistributedDataParallel]

@@ -44,6 +44,16 @@ def train(at=lambda step: None, steps=40):
 """
 
 
+def is_unlocked(path):
+    """Reports whether all processes that have locked a file have ended."""
+    with open(path) as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+    return True
+
+
 class Launch(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory(prefix="tributary-")
@@ -98,6 +108,22 @@ class Run(Launch):
         for i in range(2):
             self.assertIn(f"[{i}] ['--fresh', '-n', 'a b'] fit 2 {i} 3\n", out)
             self.assertIn(f"[{i}] distributed: []\n", out)
+
+    def test_scripts_of_an_inner_launcher_end(self):
+        """As under torchrun, the script has a session of its own. Either launcher is killed."""
+        self.script("""
+            import fcntl, os, signal, subprocess, sys
+            lock = open("lock", "w")
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            subprocess.Popen(["sleep", "300"], stdout=lock, stderr=lock, start_new_session=True)
+            os.kill(os.getpid() if sys.argv[1] == "inner" else os.getppid(), signal.SIGKILL)
+            signal.pause()
+        """, start=f"#!{sys.executable}")
+        (self.dir / "fit.py").rename(self.dir / "inner").chmod(0o755)
+        self.env["TMPDIR"] = str(self.dir)
+        for victim, code in ("inner", 1), ("outer", -signal.SIGKILL):
+            self.run_to_end("--max-restarts", "0", "inner", victim, code=code)
+            until(lambda: is_unlocked(self.dir / "lock"), 120)
 
     def test_finished_job_and_fresh(self):
         self.script("train()")

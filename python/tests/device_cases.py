@@ -1,0 +1,208 @@
+"""Small trainings with the main features. Each takes a device, and returns numbers that test_device.py compares with the CPU's."""
+
+import itertools
+import tempfile
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+import tributary
+
+X = torch.randn(64, 8, generator=torch.Generator().manual_seed(0))
+Y = (X[:, :3].sum(1) > 0).long()
+DATA = torch.utils.data.TensorDataset(X, Y)
+JOBS = (f"device-{i}" for i in itertools.count())
+CASES = {}
+
+
+def case(function):
+    CASES[function.__name__] = function
+    return function
+
+
+def network(device, *middle):
+    torch.manual_seed(0)
+    return nn.Sequential(nn.Linear(8, 16, bias=False), *middle, nn.Tanh(), nn.Linear(16, 2)).to(device)
+
+
+def values(model):
+    return [x for t in model.state_dict().values() for x in t.cpu().float().flatten().tolist()]
+
+
+def loss_of(model, x, y):
+    weight = next(model.parameters())
+    return functional.cross_entropy(model(x.to(weight.device, weight.dtype)), y.to(weight.device))
+
+
+def adam(model, lr=0.05):
+    return torch.optim.AdamW(model.parameters(), lr=lr, eps=1e-2, foreach=False)  # A small eps would amplify rounding errors.
+
+
+def wrap(model, lr=0.05, **options):
+    return tributary.wrap(model, adam(model, lr), next(JOBS), **{"steps": 4, "ranks": 2, **options})
+
+
+def train(model, opt, batches=None, after=lambda: None):
+    for x, y in opt.loader(DATA, 8, seed=0) if batches is None else batches:
+        opt.zero_grad()
+        loss_of(model, x, y).backward()
+        opt.step()
+        after()
+    return values(model)
+
+
+def draw(device):
+    return tuple(torch.rand_like(torch.ones(2).to(device)).cpu().tolist())
+
+
+@case
+def three_jobs_that_are_never_closed(device):
+    def run(lr):
+        model = network(device)
+        return train(model, wrap(model, lr))
+
+    return [run(lr) for lr in (0.003, 0.02, 0.1)]
+
+
+@case
+def overlap_after_a_move(device):
+    model = network("cpu")
+    opt = wrap(model, overlap=True, settings={"chunk": 16})
+    return train(model.to(device), opt)
+
+
+@case
+def epochs_with_batch_norm_and_a_loader_process(device):
+    model = network(device, nn.BatchNorm1d(16))
+    opt = wrap(model, clip=0.1)
+    return [train(model, opt, batches) for _, batches in opt.epochs(DATA, 16, seed=0, num_workers=1, multiprocessing_context="fork")]
+
+
+@case
+def half_precision_weights(device):
+    model = network(device).bfloat16()
+    return train(model, wrap(model))
+
+
+@case
+def half_precision_with_a_scaler(device):
+    model, kind = network(device), torch.device(device).type
+    opt, scaler = wrap(model), torch.amp.GradScaler(kind, init_scale=256.0)
+    for x, y in opt.loader(DATA, 8, seed=0):
+        with torch.autocast(kind, torch.float16):
+            loss = loss_of(model, x, y)
+        opt.zero_grad()
+        scaler.scale(loss).backward()
+        scaler.step(opt)
+        scaler.update()
+    return values(model)
+
+
+@case
+def stored_average(device):
+    model, average = network(device), network(device)
+    train(model, wrap(model, store=average), after=lambda: average[0].weight.data.lerp_(model[0].weight.data, 0.5))
+    return values(average)
+
+
+@case
+def saved_state_and_loaded_model(device):
+    model, loaded = network(device), network(device)
+    opt, plain = wrap(model), adam(loaded)
+    train(model, opt)
+    tributary.load(opt.job, loaded)
+    plain.load_state_dict(opt.state_dict())
+    return train(loaded, plain, [(X, Y)])
+
+
+@case
+def shadow(device):
+    def look():
+        with opt.shadow():
+            seen.append(values(model))
+
+    model, seen = network(device), []
+    opt = wrap(model, settings={"optimizer": {"shadow": {"rate": 0.5}}})
+    train(model, opt, after=look)
+    return seen
+
+
+@case
+def closure(device):
+    model = network(device)
+    opt = wrap(model, rule="sam")
+    for x, y in opt.loader(DATA, 8, seed=0):
+        opt.step(lambda: loss_of(model, x, y))
+    return values(model)
+
+
+@case
+def zeroth_order(device):
+    model = network(device)
+    opt = tributary.ZerothOrder(model, next(JOBS), lr=0.02, mu=0.05, steps=4)
+    for x, y in opt.loader(DATA, 8, seed=0):
+        opt.step(lambda: loss_of(model, x, y))
+    return values(model)
+
+
+@case
+def diloco(device):
+    def run(size, **options):
+        model = network(device)
+        sync = tributary.DiLoCo(model, adam(model), next(JOBS), every=2, steps=2, ranks=1, **options)
+        result = train(model, sync.inner, sync.loader(DATA, seed=0, **{size: 8}))
+        sync.close()
+        return result
+
+    return [run("batch_size", overlap=1), run("global_batch", fragments=2, overlap=0, settings={"chunk": 64})]
+
+
+@case
+def embedding_table(device):
+    model = nn.ModuleList([network("cpu"), tributary.Embedding(dim=8)]).to(device)
+    opt = wrap(model)
+    for x, y in opt.loader(DATA, 8, seed=0):
+        opt.zero_grad()
+        loss_of(model[0], model[1]((3 * x[:, 0]).long().to(device)), y).backward()
+        opt.step()
+    return values(model[0])
+
+
+@case
+def built_in_loss(device):
+    scores = X[:, :2].clone().to(device).requires_grad_()
+    tributary.loss("ldr", threshold=0.2)(scores, Y.to(device)).backward()
+    return (len(X) * scores.grad.cpu()).tolist()
+
+
+@case
+def federated_clients(device):
+    def client(number):
+        def fit(model, config):
+            train(model.to(device), adam(model), [DATA[number::2]])
+            return {"examples": 32}
+
+        return tributary.TorchClient(network("cpu"), fit)
+
+    with tempfile.TemporaryDirectory() as folder:
+        result = tributary.simulate(client, dir=folder, federated={"clients": 2, "rounds": 2})
+    return [x for array in result.arrays for x in array.flatten().tolist()]
+
+
+def draws_of_closures(device, **connection):
+    """Returns how many different numbers the calls of a closure draw on the device, for two steps of SAM and of ZerothOrder."""
+    def loss():
+        drawn.add(draw(device))
+        return loss_of(model, x, y)
+
+    counts = []
+    for kind, rule in (tributary.Optimizer, "sam"), (tributary.ZerothOrder, "sgd"):
+        model = network(device)
+        opt = kind(model, next(JOBS), rule=rule, lr=0.01, steps=2, **connection)
+        for x, y in opt.loader(DATA, 8, seed=0):
+            drawn = set()
+            opt.step(loss)
+            counts.append(len(drawn))
+        opt.close()
+    return counts

@@ -1,0 +1,136 @@
+"""Compares the main features on a device with the CPU.
+
+`make test-device DEVICE=cuda` runs this file as a program. As a module of the other tests it takes the simulated GPU
+of gpus.py, on which torch turns autocast and the scaler off.
+"""
+
+import contextlib
+import gc
+import os
+import platform
+import statistics
+import sys
+import time
+import unittest
+import weakref
+from unittest import mock
+
+import torch
+
+import device_cases as cases
+import tributary
+from cluster import Cluster
+from gpus import GPUs
+from tributary._federated.client_calls import SecretSeed
+
+TOLERANCE = 1e-3  # Training moves the weights by about 0.1.
+HALF_TOLERANCE = 2e-2
+IS_RECENT = hasattr(torch.amp, "GradScaler")
+
+
+@contextlib.contextmanager
+def own_cluster():
+    with contextlib.closing(Cluster()) as cluster, mock.patch.dict(os.environ, TRIBUTARY_NATS=cluster.nats):
+        yield
+
+
+class Device(unittest.TestCase):
+    real = ""  # the device that the command line names
+
+    @classmethod
+    def setUpClass(cls):
+        if not cls.real and not IS_RECENT:
+            raise unittest.SkipTest("NOT RUN: the cases on simulated GPUs need torch 2.3")
+        stack = contextlib.ExitStack()
+        cls.addClassCleanup(stack.close)
+        stack.enter_context(own_cluster())
+
+    @contextlib.contextmanager
+    def device(self):
+        with contextlib.nullcontext() if self.real else GPUs().installed():
+            yield self.real or "cuda:1"
+            gc.collect()
+
+    def test_results_are_those_of_the_cpu(self):
+        for name, case in cases.CASES.items():
+            with self.subTest(name):
+                if "scaler" in name and not IS_RECENT:
+                    self.skipTest("NOT RUN: this torch has no scaler for the CPU")
+                want = torch.tensor(case("cpu"))
+                with self.device() as device:
+                    got = case(device)
+                gap = float((torch.tensor(got) - want).abs().max())
+                print(f"{name.replace('_', ' ')}: {gap:.1e} from the CPU", flush=True)
+                self.assertLess(gap, HALF_TOLERANCE if "half" in name else TOLERANCE)
+
+    def test_a_finished_job_frees_its_model_without_a_collection(self):
+        def run(device):
+            model = cases.network(device)
+            cases.train(model, cases.wrap(model))
+            return weakref.ref(model), weakref.ref(model[0].weight)
+
+        cases.adam(cases.network("cpu"))  # The imports of torch's first optimizer keep their caller's frame.
+        gc.disable()
+        self.addCleanup(gc.enable)
+        with self.device() as device:
+            self.assertEqual([ref() for ref in run(device)], [None, None])
+
+    def test_saved_state_is_on_the_cpu(self):
+        with self.device() as device:
+            model = cases.network(device)
+            with contextlib.closing(cases.wrap(model)) as opt:
+                cases.train(model, opt)
+                self.assertEqual({entry["exp_avg"].device.type for entry in opt.state_dict()["state"].values()}, {"cpu"})
+
+    def test_seed_of_a_client_reaches_the_device(self):
+        def drawn(seed):
+            client = tributary.TorchClient(cases.network("cpu"), lambda model, config: {"examples": 1, "drawn": cases.draw(device)})
+            return client.fit(client.get_parameters(), {"seed": seed})[2]["drawn"]
+
+        with self.device() as device:
+            self.assertEqual(drawn(1), drawn(1))
+            self.assertEqual(len({drawn(seed) for seed in (1, 2, SecretSeed(1), SecretSeed(1))}), 4)
+
+    def test_calls_of_a_closure_draw_the_same_numbers(self):
+        with self.device() as device:
+            self.assertEqual(cases.draws_of_closures(device), [1] * 4)
+
+
+def milliseconds_per_step(model, opt, batches):
+    times = []
+    for x, y in batches:
+        began = time.perf_counter()
+        opt.zero_grad()
+        cases.loss_of(model, x, y).backward()
+        opt.step()
+        model[-1].bias[0].item()  # This waits for the device.
+        times.append(time.perf_counter() - began)
+    return 1000 * statistics.median(times)
+
+
+def report_speed(device, steps=30):
+    model = cases.network(device, torch.nn.Linear(16, 2048), torch.nn.Linear(2048, 2048), torch.nn.Linear(2048, 16))
+    plain = milliseconds_per_step(model, torch.optim.AdamW(model.parameters(), lr=1e-4), [(cases.X, cases.Y)] * steps)
+    with own_cluster(), contextlib.closing(cases.wrap(model, 1e-4, steps=steps, ranks=1)) as opt:
+        job = milliseconds_per_step(model, opt, opt.loader(cases.DATA, len(cases.X), seed=0))
+        pinned = opt._loop.tensors._transfer._pinned
+        print("pinning:", "only CUDA has it" if pinned is None else f"worked for {sum(pinned.known.values())} of {len(pinned.known)} ranges")
+    size = sum(p.numel() for p in model.parameters()) / 1e6
+    print(f"a step of AdamW with {size:.1f} M parameters: {job:.1f} ms in a job, {plain:.1f} ms in plain torch (medians of {steps})", flush=True)
+
+
+def main(device):
+    try:
+        torch.ones(1).to(device).item()
+    except Exception as error:  # Its class depends on the device and on torch's build.
+        reason = str(error).partition("\n")[0]
+        sys.exit(f"test-device: torch {torch.__version__} in {sys.executable} has no device {device} ({reason:.100}): set DEVICE= or PYTHON=")
+    name = f"{torch.cuda.get_device_name(device)}, CUDA {torch.version.cuda}" if device.startswith("cuda") else platform.machine()
+    print(f"tributary {tributary.__version__}, torch {torch.__version__}, Python {platform.python_version()}, {device} ({name})", flush=True)
+    report_speed(device)
+    Device.real = device
+    unittest.main(argv=sys.argv[:1])
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
