@@ -66,7 +66,10 @@ class Device(unittest.TestCase):
     def test_a_finished_job_frees_its_model_without_a_collection(self):
         def run(device):
             model = cases.network(device)
-            cases.train(model, cases.wrap(model))
+            opt = cases.wrap(model)
+            scheduler = torch.optim.lr_scheduler.StepLR(opt, 1)
+            for _, batches in opt.epochs(cases.DATA, 16, seed=0):
+                cases.train(model, opt, batches, after=scheduler.step)
             return weakref.ref(model), weakref.ref(model[0].weight)
 
         cases.adam(cases.network("cpu"))  # The imports of torch's first optimizer keep their caller's frame.

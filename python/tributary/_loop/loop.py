@@ -108,6 +108,7 @@ class Loop:
         self.tensors.install(lambda: member.own_session.final(), stored=True)
         self.due.version, self.due.leads = member.ask(lambda session: (session.version, session._leads))
         self.due.end = type(end)(*end.args)  # The traceback of the original would keep the model on its device.
+        self.rates.release()
         self.drill.pulled()
         if member.leads and member.session is not None:
             lead_last(member.job, member.connection, finished=type(end) is Done)

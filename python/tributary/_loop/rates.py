@@ -67,6 +67,9 @@ class Rates:
     def step_forward(self) -> None:
         """Undoes `step_back`, if that has been called."""
 
+    def release(self) -> None:
+        """Drops the schedulers at the job's end. They refer to the optimizer, and would keep its model alive."""
+
     def take_doubt(self) -> str:
         """Returns why the loop's rates have seemed to depend on the process since the last call, or ""."""
         return ""

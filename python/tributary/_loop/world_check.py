@@ -34,7 +34,7 @@ def check_script(member: Member) -> None:
     if lines.collectives:
         log.warning(
             "job %r: collectives and SyncBatchNorm reach %d of a step's %d batches, which is harmless for logged "
-            "metrics; if the loss or the model depends on these lines, only DDP over all processes gives its result: %s",
+            "metrics; if the loss or model depends on these lines, only DDP over all processes gives its result: %s",
             member.job,
             seen,
             member.world_size,

@@ -112,6 +112,11 @@ class LoopRates(Rates):
             epoch_begins = epochs is not None and epochs.epoch_of(due.step) != epochs.epoch_of(due.step - 1)
             check.note(rates, scheduled, epoch_begins)
 
+    def release(self) -> None:
+        self._found = []
+        self._schedulers = None
+        self._plateaus = None
+
     def take_doubt(self) -> str:
         doubts = [check.take_doubt() for check in (self._check, *self._other_checks.values())]
         return next(filter(None, doubts), "")
