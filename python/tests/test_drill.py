@@ -110,11 +110,12 @@ class Scripts(Jobs):
     def test_group(self):
         def group(job, index, first):
             torch.distributed.init_process_group("gloo", f"file://{self.folder}/{job}-{first}", rank=index, world_size=2)
-            model, state = torch.nn.parallel.DistributedDataParallel(network()), State(epochs=0)
+            model, state = torch.nn.parallel.DistributedDataParallel(network()), State(epochs=0, steps=0)
             opt = self.wrap(model, job, steps=6, store=state if "sound" in job else None)
             for _, batches in opt.epochs(numbered(24), 4, seed=0):
                 for x, _ in batches:
-                    self.turn(opt, model, x + state.epochs)
+                    self.turn(opt, model, x + state.epochs + state.steps)
+                    state.steps += 1
                 state.epochs += 1
 
         self.check(group, processes=2)
