@@ -47,7 +47,8 @@ type Contribution struct {
 	// values and its optimizer state. Only for rules with one push per update.
 	Unused []int
 	// Rates, unless empty, are the learning rates of the default parameter group and of the job's groups. The rates of
-	// the lowest rank that contributes to a step override the job's schedule for that step.
+	// the lowest rank that contributes to a step override the job's schedule for that step. A federated round uses rates
+	// only if all clients that it counts have sent the same ones.
 	Rates []float64
 	// Overrides replace the weight decay or momentum of parameter groups for this step. As with Rates, those of the
 	// lowest contributing rank count.

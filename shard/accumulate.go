@@ -23,6 +23,7 @@ type accumulator struct {
 // added is the metadata that remains of a contribution after its values have been accumulated.
 type added struct {
 	meta     aggregate.Meta
+	said     pushedDirectives
 	null     bool
 	member   ledger.Member
 	timeline uint64
@@ -50,7 +51,7 @@ func (g *staging) sum(rank int, t uint64) error {
 		f.of = make([]*added, g.cfg.Ranks)
 	}
 	m := &head.msg.Header
-	x := &added{meta: metaOf(rank, t, m), null: m.Encoding == wire.Null, member: head.member, timeline: m.Timeline,
+	x := &added{meta: metaOf(rank, t, m), said: directivesOf(m), null: m.Encoding == wire.Null, member: head.member, timeline: m.Timeline,
 		crcs: make([]uint32, len(g.table)*len(g.List))}
 	factor, err := aggregate.Factor(g.cfg.Agg, x.meta)
 	if err != nil {

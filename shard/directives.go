@@ -6,9 +6,22 @@ import (
 	"tributary/shard/model"
 )
 
-// addDirectives merges the directives in the push header h into d. first marks the step's lowest rank, whose learning
+// pushedDirectives are the directives of one contribution, as its header encodes them.
+type pushedDirectives struct {
+	Rates  wire.Rates
+	Unused string
+}
+
+func directivesOf(h *wire.Header) pushedDirectives {
+	return pushedDirectives{h.Rates, h.Unused}
+}
+
+// RatesIgnored reports whether the shard has ignored learning rates that federated clients pushed.
+func (s *Shard) RatesIgnored() bool { return s.log.ratesIgnored }
+
+// addDirectives merges the directives h of a contribution into d. first marks the step's lowest rank, whose learning
 // rates and overrides apply. A tensor is unused only if it is unused in every contribution.
-func addDirectives(d *model.Directives, h *wire.Header, first bool) {
+func addDirectives(d *model.Directives, h pushedDirectives, first bool) {
 	if first {
 		d.Rates, d.Unused = h.Rates.Append(d.Rates[:0]), append(d.Unused[:0], h.Unused...)
 		d.Overrides = d.Overrides[:0]
@@ -32,7 +45,7 @@ func (s *Shard) checkDirectives(h *wire.Header) string {
 		return "a rule with several pushes per update cannot skip unused tensors"
 	}
 	for o := range h.Rates.Overrides {
-		if s.cfg.Clients > 0 { // Rounds that are summed as they arrive keep no headers.
+		if s.cfg.Clients > 0 { // One client must not control the servers' optimizer.
 			return "a federated client cannot change the weight decay or momentum of the servers"
 		}
 		if err := s.spec.CheckOverride(optim.Override(o)); err != nil {

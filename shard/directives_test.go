@@ -5,7 +5,10 @@ import (
 	"slices"
 	"testing"
 
+	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/layout"
+	"tributary/ledger"
 	"tributary/optim"
 	"tributary/snapshot"
 )
@@ -178,6 +181,49 @@ func TestFederatedClientsCannotOverride(t *testing.T) {
 		s := &Shard{core: &core{cfg: cfg, spec: cfg.Rule.Spec()}}
 		if text := s.checkDirectives(&h); (text != "") != refused {
 			t.Errorf("with %d clients the answer is %q", clients, text)
+		}
+	}
+}
+
+func TestFederatedRoundUsesOnlyUnanimousRates(t *testing.T) {
+	// A rate of 0 stands for a client that sends none.
+	run := func(mode string, scheduled float64, rates [3]float64) *story {
+		cfg := sgdJob(t, 3, 2)
+		cfg.Layout = newLayout(t, 8, layout.Tensor{Name: "w", Shape: []int{5, 7}})
+		cfg.Federated, cfg.Agg = true, aggregate.InFixedPoint(cfg.Agg, 1000, 100)
+		cfg.LR = func(uint64) float64 { return scheduled }
+		setRate := func(h *wire.Header) {
+			if rates[h.Rank] > 0 {
+				h.Rates = wire.RatesOf([]float64{rates[h.Rank]})
+			}
+		}
+		if mode == "all clients" {
+			s := newStory(t, cfg, 2)
+			s.stepWith(0, setRate)
+			return s
+		}
+		if cfg.Closing, cfg.Clients = byDecision, 7; mode == "beyond memory" {
+			cfg.Tickets = 3
+		}
+		s := newStory(t, cfg, 2)
+		s.auto = false
+		s.decide(ledger.Decision{Kind: ledger.Open, View: 2, Ranks: members(3), Round: &ledger.Round{Clients: []int{0, 5, 6}}})
+		if s.stepWith(0, setRate); cfg.Tickets > 0 {
+			s.decide(ledger.Decision{Kind: ledger.Count, Ranks: members(3)})
+		}
+		s.decide(ledger.Decision{Kind: ledger.Close, Ranks: members(3)})
+		return s
+	}
+	for _, mode := range []string{"all clients", "sampled", "beyond memory"} {
+		for rates, want := range map[[3]float64]float64{{}: 0.5, {9, 0, 0}: 0.5, {0, 0, 9}: 0.5, {9, 8, 9}: 0.5, {9, 9, 9}: 9} {
+			s := run(mode, 0.5, rates)
+			s.at(1)
+			if !slices.Equal(s.parameters(), run(mode, want, [3]float64{}).parameters()) {
+				t.Errorf("%s: with the rates %v, the round does not have the rate %v", mode, rates, want)
+			}
+			if got := s.shards[0].RatesIgnored(); got != (want == 0.5 && rates != [3]float64{}) {
+				t.Errorf("%s: with the rates %v, RatesIgnored is %v", mode, rates, got)
+			}
 		}
 	}
 }

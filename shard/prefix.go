@@ -32,7 +32,7 @@ func (l *Log) completeScalars(sc *model.Step, chunks layout.Range) {
 			return // the ranks have changed since the scalars were computed
 		}
 		row.Loss = e.msg.Loss
-		addDirectives(&said, &e.msg.Header, i == 0)
+		addDirectives(&said, directivesOf(&e.msg.Header), i == 0)
 	}
 	l.said = said
 	sc.SetUnused(said.Unused)

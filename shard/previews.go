@@ -113,7 +113,7 @@ func (p *previews) unused(sc *model.Step, ci int) []byte {
 	var said model.Directives
 	for i, row := range sc.Agg.Rows {
 		if e := p.in.head(ci, sc.T, row.Rank); e.msg != nil {
-			addDirectives(&said, &e.msg.Header, i == 0)
+			addDirectives(&said, directivesOf(&e.msg.Header), i == 0)
 		}
 	}
 	return said.Unused

@@ -51,6 +51,7 @@ type shardDriver struct {
 	store   checkpointStore
 	loadErr string // the last logged error from loading a checkpoint
 	unsaved bool   // a failure to save a checkpoint has been logged
+	rates   bool   // ignored rates of clients have been logged
 	inflow  inflow
 	work    *fileWork
 
@@ -100,6 +101,7 @@ func (d *shardDriver) Run(ctx context.Context) error {
 	}
 	do := func(outs []shard.Out) {
 		d.noteAudience(d.rep.Shard().Ledger())
+		d.logIgnoredRates()
 		d.do(ctx, g, outs)
 	}
 	if !d.past {
@@ -116,6 +118,14 @@ func (d *shardDriver) Run(ctx context.Context) error {
 		})
 	})
 	return cmp.Or(g.Wait(), context.Cause(life))
+}
+
+// logIgnoredRates warns, once, that a round has not used the rates of its clients. The first shard speaks for all.
+func (d *shardDriver) logIgnoredRates() {
+	if d.id == 0 && !d.rates && d.rep.Shard().RatesIgnored() {
+		d.rates = true
+		d.job.log.Warn("the learning rates that clients pushed are ignored: they count only if all clients of a round send the same ones, and never in a private job")
+	}
 }
 
 // serve subscribes to the shard's messages and starts its heartbeats. A backup does so only when it is promoted. The
