@@ -40,6 +40,7 @@ func (s Stall) err() error {
 type StepTimer struct {
 	Limit time.Duration // the job's timeouts.step; 0 means never
 
+	stride   uint64 // the rounds in a step of a decentralized job, and otherwise 0
 	step     uint64 // of the work that the application holds, as users count
 	unpushed []int  // the ranks of that work which it has not pushed
 	warm     bool   // The application has completed its first step.
@@ -54,7 +55,7 @@ type StepTimer struct {
 
 // Took records that the application has received work. The zero Work means that it has dropped its work.
 func (t *StepTimer) Took(w *Work, now time.Duration) {
-	t.step = max(w.Update, 1) - 1
+	t.step = (max(w.Update, 1) - 1) * max(t.stride, 1)
 	t.unpushed = append(t.unpushed[:0], w.Ranks...)
 	if w.Evaluate {
 		t.step = w.Update
@@ -69,6 +70,12 @@ func (t *StepTimer) Pushed(rank int, now time.Duration) {
 	t.warm = t.warm || len(t.unpushed) == 0
 	t.recent[t.pushes%usualOf] = t.held
 	t.pushes++
+	t.restart(now)
+}
+
+// finishedRound records that the application's nodes have completed a round. Each round has the whole limit.
+func (t *StepTimer) finishedRound(round uint64, now time.Duration) {
+	t.step = round
 	t.restart(now)
 }
 

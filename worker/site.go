@@ -34,12 +34,22 @@ type SiteCall struct {
 	Config map[string]any // Config is the result of [job.Spec.ClientConfig], with the keys that a steering process added.
 	// ExactConfig is Config with the numbers as they were written; see [job.Spec.ExactClientConfig].
 	ExactConfig map[string]any
+	// History is set at a real site, and zero in a simulation.
+	History SiteHistory
+}
+
+// SiteHistory tells a site that stores a state after each round which of those states the job may still need.
+type SiteHistory struct {
+	Generation  uint64 // Generation is the job's recovery generation.
+	Base        uint64 // Base is the round from which it started. Later rounds of other generations were undone.
+	Oldest      uint64 // Oldest is the round of the oldest checkpoint to which the job can still return.
+	Contributed bool   // Contributed is true if some round has counted an update from this site.
 }
 
 // NewSiteCall returns the call for a client and a round. extra is a JSON object of further settings, or "".
 func NewSiteCall(s *job.Spec, client int, round uint64, extra string) (SiteCall, error) {
 	config, err := s.ExactClientConfig(client, round, extra)
-	return SiteCall{client, round, exact.Floats(config), config}, err
+	return SiteCall{Client: client, Round: round, Config: exact.Floats(config), ExactConfig: config}, err
 }
 
 // SiteError is an error of a [Site] whose Reason may leave the site, so that a job without updates can say why. The text

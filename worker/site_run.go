@@ -126,6 +126,9 @@ func (r *siteRunner) open(record []byte) (p *plan.Worker, err error) {
 	if r.rec, err = job.DecodeRecord(record); err != nil {
 		return nil, err
 	}
+	if r.rec.Spec.HasOwnNodes() {
+		return nil, errOwnNodes
+	}
 	if !r.rec.Spec.HasRegisteredClients() {
 		return nil, fmt.Errorf("its data.name is %s, so it has no clients with their own data: join it as a worker, or submit it with data.name: local", r.rec.Spec.Data.Name)
 	}
@@ -164,6 +167,9 @@ func (r *siteRunner) loop(ctx context.Context) error {
 			return err
 		}
 		call, err := NewSiteCall(r.rec.Spec, r.res.Client, work.Update, work.Config)
+		if err == nil {
+			call.History, err = r.history(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -176,6 +182,19 @@ func (r *siteRunner) loop(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// history describes the job's rollbacks and checkpoints so far.
+func (r *siteRunner) history(ctx context.Context) (SiteHistory, error) {
+	led, err := r.w.Ledger(ctx)
+	if err != nil {
+		return SiteHistory{}, err
+	}
+	h := SiteHistory{Generation: led.Timeline, Base: led.Base.Step, Contributed: led.Study.HasContributed(r.res.Client)}
+	if keep := r.rec.Spec.Checkpoint.Keep; keep > 0 && len(led.Cuts) >= keep {
+		h.Oldest = led.Cuts[len(led.Cuts)-keep].Step
+	}
+	return h, nil
 }
 
 // pause handles the failure to fetch something that work needs. If the servers no longer have it or did not answer in

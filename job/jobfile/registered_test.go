@@ -42,7 +42,6 @@ func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
 func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 	for file, want := range map[string]string{
 		builtInClients: "add the section federated",
-		builtInClients + "federated: {clients: 4097}":                       "up to 4096 clients can register",
 		builtInClients + "federated: {config: {a: 1}}":                      "federated.config: is passed to your own code",
 		builtInClients + "federated: {}\non_loss: wait":                     "on_loss: has no meaning",
 		"data: local\nfederated: {}":                                        "tributary data sample.csv -o schema.json",
@@ -87,5 +86,29 @@ func TestStoredStudyKeepsItsDefaults(t *testing.T) {
 	}
 	if stored := job.NewRecord(saved, nil); !job.NewRecord(fresh, nil).Like(stored).Same(stored) {
 		t.Error("the job file differs from the job that an earlier release stored for it")
+	}
+}
+
+func TestOnlyAClusterLimitsRegisteredClients(t *testing.T) {
+	s, err := Parse([]byte(builtInClients + "federated: {clients: 4097, fraction_train: 0.01}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.OnCluster(); err == nil || !strings.Contains(err.Error(), "up to 4096 clients can register") {
+		t.Errorf("on a cluster: %v", err)
+	}
+}
+
+func TestOwnNodes(t *testing.T) {
+	const model = "model: {kind: tensors, tensors: [{name: w, shape: [2]}]}\ndata: none\n"
+	s, err := Parse([]byte(model + "decentralized: {local: {lr: 1}}"))
+	if err != nil || s.OnCluster() != nil || s.ReadableBy(8) || !s.ReadableBy(job.MaxFormat()) {
+		t.Errorf("own nodes must run on a cluster, but not on the servers of format 8: %v", err)
+	}
+	for field, value := range map[string]string{"surrogate": "2", "adapt_steps": "2", "second_order": "true", "batch": "3", "mu": "1"} {
+		_, err := Parse([]byte(model + "decentralized: {local: {" + field + ": " + value + "}}"))
+		if err == nil || !strings.Contains(err.Error(), "decentralized.local."+field+": nodes that run your own code") {
+			t.Errorf("%s: %v", field, err)
+		}
 	}
 }

@@ -153,7 +153,7 @@ var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimis
 // defaultDecentralized holds the defaults of the section decentralized.
 var defaultDecentralized = func() job.Decentralized {
 	d := job.Decentralized{Topology: "ring", Nodes: 16, Edges: 0.3, Rounds: 300,
-		Partition: defaultFederated.Partition, Local: job.Local{Epochs: 1, Batch: 16, Loss: job.LossOfSteps}}
+		Partition: defaultFederated.Partition, Local: job.Local{Epochs: 1, Batch: job.DefaultNodeBatch, Loss: job.LossOfSteps}}
 	setRule(&d, fedopt.NetworkRules[0])
 	return d
 }()

@@ -153,7 +153,9 @@ func (rp *reporter) addStartHint(w *watch.Wait, why, hint, name string) {
 	if rp.cfg.Own {
 		w.Hint = why + watch.OwnWorkers
 		w.Command = ""
-		if name != "" {
+		if rp.cfg.Stride > 0 {
+			w.Hint = why + watch.OwnNodes
+		} else if name != "" {
 			w.Hint += ", as worker " + name
 		}
 		w.Hint += "."

@@ -132,9 +132,9 @@ func (sr *shardReports) applyCheckpoint(d *ledger.Decision) {
 }
 
 // sameData returns the pair of ranks or learners whose contributions are identical in all shards,
-// or "". Built-in workers are left out: they divide the data themselves.
+// or "". Built-in workers are left out: they divide the data themselves. So are nodes, which push parameters.
 func (sr *shardReports) sameData() (pair string) {
-	if !sr.cfg.Own {
+	if !sr.cfg.Own || sr.cfg.Stride > 0 {
 		return ""
 	}
 	for i := range sr.all {
