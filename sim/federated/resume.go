@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"tributary/ledger"
 	"tributary/round"
@@ -48,13 +49,31 @@ func (f *federation) save() error {
 		}
 		all = append(all, snapshot.Section{Name: clientsSection, Raw: f.states.at})
 	}
-	if err := f.journal.save(f.done, all); err != nil {
+	if err := f.saveRun(f.done, all); err != nil {
 		return err
 	}
 	if f.states != nil {
 		copy(f.states.saved, f.states.at)
 	}
 	return nil
+}
+
+// saveRun saves sections as the run's state after a round, together with the states that the user's clients keep.
+func (s *simulation) saveRun(round uint64, sections []snapshot.Section) error {
+	defer s.journal.noteSave(time.Now())
+	save := func() error { return s.journal.save(round, sections) }
+	if states := s.siteStates(); states != nil {
+		return states.Save(round, save)
+	}
+	return save()
+}
+
+// siteStates returns [Custom.States], or nil for a built-in model.
+func (s *simulation) siteStates() SiteStates {
+	if s.custom == nil {
+		return nil
+	}
+	return s.custom.States
 }
 
 // resume restores the run's saved state. The decider's state is not saved, so resume rebuilds it by deciding the
