@@ -62,7 +62,7 @@ func (m Machines) whyNotShared(s *job.Spec) string {
 
 // handOver passes the script to its launcher's host if it can share a worker, and reports whether the host took it.
 func (s *server) handOver(rec *job.Record, described *job.Spec, q *request, made bool) bool {
-	if s.Sharing.Host == "" {
+	if s.Sharing.Host == "" || q.Op == opNodes { // Nodes have no gradients that a machine could sum.
 		return false
 	}
 	if why := s.Machines.whyNotShared(rec.Spec); why != "" {

@@ -29,6 +29,7 @@ type Entry struct {
 	Timeout time.Duration `json:"timeout,omitempty"` // the value of timeouts.step for this script
 	Step    uint64        `json:"step,omitempty"`
 	Rank    int           `json:"rank,omitempty"`
+	Nodes   bool          `json:"nodes,omitempty"` // The job is decentralized: Rank is a node, and Step counts rounds.
 }
 
 // Add appends an entry, if the launcher has created the file. Without the entry, it takes a timeout for a crash.

@@ -69,7 +69,7 @@ func (m Machines) Variable() string {
 
 // newRecord returns the record of a new job that a script has described.
 func (m Machines) newRecord(described *job.Spec, q *request, warn func(string)) *job.Record {
-	if m.Count == 0 || described.Kind().HasRounds() {
+	if m.Count == 0 || described.IsFederated() {
 		return job.NewRecord(described, nil)
 	}
 	rec := job.NewRecord(m.withDefaults(*described, q, warn), nil)
@@ -82,6 +82,13 @@ func (m Machines) newRecord(described *job.Spec, q *request, warn func(string)) 
 
 // withDefaults sets all defaults in which a new job of --machines differs from other jobs.
 func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.Spec {
+	if !q.names("timeouts", "step") {
+		s.Timeouts.Step = job.Duration(stepTimeoutOfMachines)
+	}
+	if s.IsDecentralized() {
+		s.Workers = m.Count * min(s.Workers, m.Processes)
+		return &s
+	}
 	if q.AnyRanks && s.Ranks == 0 {
 		s.Ranks = m.Ranks
 	}
@@ -102,9 +109,6 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	}
 	if s.HasBundles() { // The processes of a machine share one worker.
 		s.Workers = min(m.Count, s.Ranks/s.Bundle)
-	}
-	if !q.names("timeouts", "step") {
-		s.Timeouts.Step = job.Duration(stepTimeoutOfMachines)
 	}
 	if !q.names("chunk") && !q.names("chunks") && !s.HasTables() && !s.HasFragments() && s.Estimator() == nil {
 		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors))

@@ -92,7 +92,7 @@ type reply struct {
 	Deleted bool   `json:"deleted,omitempty"`
 
 	Protocol int  `json:"protocol,omitempty"`
-	Final    bool `json:"final,omitempty"` // in a reply to "follow": the job has ended
+	Final    bool `json:"final,omitempty"` // in a reply to "follow", "simulate" or "nodes": the job had ended before
 	// Published says that "follow" read the job's published parameters, in bfloat16. Bytes is the download's size.
 	Published bool `json:"published,omitempty"`
 	Bytes     int  `json:"bytes,omitempty"`

@@ -70,6 +70,7 @@ func (s *server) watch(context.Context, *request) (reply, error) {
 // noteJoined tells the launcher that the parent has come to a job.
 func (s *server) noteJoined(rec *job.Record) {
 	e := Entry{Event: Joined, Job: rec.Name, Timeout: time.Duration(s.withStepTimeout(rec.Spec).Timeouts.Step)}
+	e.Nodes = rec.Spec.IsDecentralized()
 	s.stalls.joined.Store(&e)
 	s.Journal.Add(e)
 }
@@ -99,20 +100,23 @@ func (s *server) handleStall(stall client.Stall) {
 	dog, joined := s.stalls.dog.Load(), cmp.Or(s.stalls.joined.Load(), &Entry{})
 	if !stall.TimedOut {
 		if dog != nil {
-			dog.Show(stallHeadline(joined.Job, stall))
+			dog.Show(stallHeadline(joined, stall))
 		}
 		return
 	}
-	s.Journal.Add(Entry{Event: TimedOut, Job: joined.Job, Timeout: joined.Timeout, Step: stall.Step, Rank: stall.Rank})
+	s.Journal.Add(Entry{Event: TimedOut, Job: joined.Job, Timeout: joined.Timeout, Step: stall.Step, Rank: stall.Rank, Nodes: joined.Nodes})
 	if dog != nil {
-		dog.ShowLast(stallHeadline(joined.Job, stall))
+		dog.ShowLast(stallHeadline(joined, stall))
 		dog.End()
 	}
 }
 
 // stallHeadline returns the line that precedes the parent's stacks.
-func stallHeadline(name string, stall client.Stall) string {
-	held := fmt.Sprintf("job %q: this process has held step %d of rank %d for %v", name, stall.Step, stall.Rank, stall.Held.Truncate(time.Second))
+func stallHeadline(joined *Entry, stall client.Stall) string {
+	held := fmt.Sprintf("job %q: this process has held step %d of rank %d for %v", joined.Job, stall.Step, stall.Rank, stall.Held.Truncate(time.Second))
+	if joined.Nodes {
+		held = fmt.Sprintf("job %q: since round %d, this process has held its nodes for %v", joined.Job, stall.Step, stall.Held.Truncate(time.Second))
+	}
 	switch {
 	case stall.TimedOut:
 		return held + ", the limit of timeouts.step, so it gives up its ranks and fails; the limit must exceed the longest validation"

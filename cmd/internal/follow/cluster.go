@@ -40,6 +40,8 @@ func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 		return "start a client at each site with: " + c.clientCommand(rec) + " --key SITE.key --roster FILE"
 	case registered:
 		return "start a client at each site with: " + c.clientCommand(rec)
+	case rec.Spec.HasOwnNodes():
+		return "s" + watch.OwnNodes[1:]
 	case rec.Spec.OwnWorkers():
 		return "s" + watch.OwnWorkers[1:]
 	}

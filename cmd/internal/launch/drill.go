@@ -122,7 +122,7 @@ func (d drill) missed() error {
 		passed := func(f os.DirEntry) bool { return strings.HasSuffix(f.Name(), fmt.Sprintf(".%d.same", step)) }
 		if !slices.ContainsFunc(files, passed) {
 			return fmt.Errorf("--drill %d has tested nothing: "+
-				"want a step that this run trains with tributary.wrap, Optimizer, Trainer or Lightning", step)
+				"want a step that this run trains with tributary.wrap, Optimizer, run_nodes, Trainer or Lightning", step)
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -131,7 +132,7 @@ func (l *launcher) resumeJob(ctx context.Context, j storedJob) error {
 			return errors.Join(err, ctx.Err())
 		}
 	}
-	l.out.say("resuming job %q from its checkpoint at step %d of %d; --fresh starts over", j.rec.Name, s.Checkpoint, s.Steps)
+	l.out.say("resuming job %q from its checkpoint at %s %d of %d; --fresh starts over", j.rec.Name, jobflags.StepUnit(j.rec.Spec), s.Checkpoint, s.Steps)
 	if ended { // Only a stopped or halted job needs this command. A job whose server was killed resumes by itself.
 		_, err = admin.ResumeOn(ctx, nc, j.rec, 0, "")
 	}
@@ -164,6 +165,7 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 	jobs, err := l.jobs(ctx)
 	for _, j := range jobs {
 		name, steps := j.rec.Name, j.rec.Spec.StepCount()
+		unit := jobflags.StepUnit(j.rec.Spec)
 		s := watch.Status{State: watch.Finished, Step: j.step, Skipped: j.state.Skipped}
 		if !j.state.Finished {
 			var stopErr error
@@ -180,9 +182,9 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 			err = errors.Join(err, haltedError(name, &s))
 		case l.cmd.EOF:
 		case s.State == watch.Stopped:
-			l.out.say("job %q stopped at step %d of %d, with a checkpoint; the same command resumes it", name, s.Step, s.Steps)
+			l.out.say("job %q stopped at %s %d of %d, with a checkpoint; the same command resumes it", name, unit, s.Step, s.Steps)
 		case l.cluster.finished[name] != steps: // If the job finished in an earlier run, the script has said so.
-			l.out.say("job %q finished after %d steps", name, s.Step)
+			l.out.say("job %q finished after %d %ss", name, s.Step, unit)
 		}
 	}
 	return err

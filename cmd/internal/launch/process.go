@@ -42,6 +42,9 @@ func (c *Cmd) stepTimeoutVariable() string {
 type stepTimeout attach.Entry
 
 func (t stepTimeout) Error() string {
+	if t.Nodes {
+		return fmt.Sprintf("its nodes timed out after round %d (timeouts.step is %v)", t.Step, t.Timeout)
+	}
 	return fmt.Sprintf("rank %d timed out in step %d (timeouts.step is %v)", t.Rank, t.Step, t.Timeout)
 }
 

@@ -21,6 +21,8 @@ type Simulation struct {
 	Measures []measure.Value
 	Took     time.Duration
 	Ended    bool // true if the run is complete, even if a user's hook ended it before its last round
+	// Interrupted is true if the run has to resume, even if only the evaluation of its last round is missing.
+	Interrupted bool
 }
 
 // SaveSimulation writes the model and the summary of a simulated run into dir, and returns the summary. If the run has
@@ -35,7 +37,7 @@ func SaveSimulation(dir string, r Simulation) (Summary, error) {
 		Timeline: 1, Numerics: spec.Numerics(), Digest: checkpoint.Digest(r.Params), Measures: r.Measures,
 		Classified: ClassifierMeasures(r.Measures), Seconds: r.Took.Seconds(), Parameters: r.Layout.P, Seed: spec.Seed, Privacy: r.Last.Privacy,
 	}
-	if s.Step < s.Steps && !r.Ended {
+	if s.Step < s.Steps && !r.Ended || r.Interrupted {
 		s.State = watch.Stopped
 	}
 	if err := SaveJSON(filepath.Join(dir, SummaryFile), s); err != nil || s.State != watch.Finished {

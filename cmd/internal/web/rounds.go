@@ -74,7 +74,7 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
 		if x.Accuracy > 0 {
 			h.Add("accuracy", 1, x.Round, 0, x.Accuracy)
 		}
-		if spec.HasRegisteredClients() {
+		if spec.HasRegisteredClients() || spec.HasOwnNodes() {
 			r.addClientValues(h, &watch.Round{Round: x.Round, Judged: x.Judged, FitMetrics: x.FitMetrics, ClientMetrics: x.ClientMetrics})
 		}
 		if len(x.Measures) > 0 && !spec.HasWorld() && !spec.OwnWorkers() && x.Measures[0].Measure != measure.Accuracy { // The objective has its own metric.

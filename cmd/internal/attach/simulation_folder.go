@@ -1,0 +1,112 @@
+package attach
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/rundir"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/job/plan"
+	"tributary/watch"
+)
+
+// runFolder returns the folder of a simulation, which it creates unless the run has begun. For a resumed run it copies
+// privacy.large_orders from the stored job into spec, so that the privacy accounting stays the same.
+func runFolder(o simulationOptions, spec *job.Spec) (string, error) {
+	exists := o.Dir != "" && rundir.Exists(filepath.Join(o.Dir, rundir.JobFile))
+	switch {
+	case o.Resume && o.Dir == "":
+		return "", errors.New("resume=True needs the folder of the run: pass it as dir=")
+	case o.Resume && exists:
+		return o.Dir, checkResumable(o.Dir, spec)
+	case exists:
+		return "", fmt.Errorf("%s holds an earlier run: choose another dir=, or pass resume=True to continue it or to get its result", o.Dir)
+	}
+	dir, err := rundir.Create(o.Dir, spec, "")
+	if folder := (*rundir.FolderError)(nil); errors.As(err, &folder) {
+		folder.Option = "dir="
+	}
+	return dir, err
+}
+
+// checkResumable returns an error unless dir holds a simulation of spec that has finished or can continue.
+func checkResumable(dir string, spec *job.Spec) error {
+	path := filepath.Join(dir, rundir.JobFile)
+	file, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	saved := rundir.Exists(filepath.Join(dir, rundir.StateFile))
+	stored, err := rundir.ParseJob(file)
+	if err != nil && saved { // The saved state has the job too, and is compared when it is loaded.
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%s is damaged, so choose another dir=: %w", path, err)
+	}
+	spec.Privacy.LargeOrders = stored.Privacy.LargeOrders
+	differences, err := differingFields(stored, spec)
+	if err != nil {
+		return err
+	}
+	if differences != "" {
+		return fmt.Errorf("the run in %s has other settings: %s; use the same ones, or choose another dir=", dir, differences)
+	}
+	rounds, err := os.Stat(filepath.Join(dir, watch.RoundsFile))
+	if begun := err == nil && rounds.Size() > 0; begun && !saved && !hasFinished(dir) {
+		return fmt.Errorf("the run in %s has neither its result nor %s, so it cannot continue: choose another dir=", dir, rundir.StateFile)
+	}
+	return nil
+}
+
+// differingFields lists the fields in which spec differs from the job of a run's folder. It returns "" for the same job.
+func differingFields(stored, spec *job.Spec) (string, error) {
+	file, err := jobfile.Marshal(spec) // Both jobs then have passed through a file.
+	if err != nil {
+		return "", err
+	}
+	if spec, err = rundir.ParseJob(file); err != nil {
+		return "", err
+	}
+	was := job.NewRecord(stored, nil)
+	now := job.NewRecord(spec, nil).Like(was)
+	if now.Same(was) {
+		return "", nil
+	}
+	differences := compareTensors(was.Tensors, now.Tensors)
+	if len(differences) == 0 {
+		there, errThere := json.Marshal(was.Spec)
+		here, errHere := json.Marshal(now.Spec)
+		if err := errors.Join(errThere, errHere); err != nil {
+			return "", err
+		}
+		differences = compare("", there, here)
+	}
+	var texts []string
+	for _, d := range differences {
+		texts = append(texts, strings.TrimPrefix(d.Error(), "."))
+	}
+	return strings.Join(texts, ", "), nil
+}
+
+func hasFinished(dir string) bool { return rundir.ReadSummary(dir).State == watch.Finished }
+
+// finishedModel returns the parameters of the finished run of rec in dir, and their digest.
+func finishedModel(dir string, rec *job.Record) (params []float32, digest string, err error) {
+	pipe, err := plan.CompileAlone(rec)
+	if err != nil {
+		return nil, "", err
+	}
+	path := filepath.Join(dir, rundir.ModelFile)
+	params, err = checkpoint.ReadSafetensors(path, pipe.Layout)
+	if digest = checkpoint.Digest(params); err == nil && digest != rundir.ReadSummary(dir).Digest {
+		err = fmt.Errorf("%s lacks the digest that %s names", path, rundir.SummaryFile)
+	}
+	return params, digest, err
+}
