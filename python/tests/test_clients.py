@@ -266,7 +266,7 @@ class Clients(ClusterCase):
         text = re.sub(r', creds="[^"]*"', "", text).replace("tributary.simulate(make_client,", "simulate(make_client,")
         names = {"tributary": tributary, "simulate": self.simulate, "Net": lambda: torch.nn.Linear(2, 2),
                  "load_data": lambda number: mock.Mock(dataset=range(5)), "train_fn": lambda model, loader, epochs, lr: 0.5}
-        clients, hooks = text.split("\0")
+        clients, hooks, nodes = text.split("\0")
         exec(clients, names)
         self.assertEqual([r["loss"] for r in names["result"].rounds], [0.5, 0.5])
         self.assertEqual([a.shape for a in names["arrays"]], [(2, 2), (2,)])
@@ -275,6 +275,10 @@ class Clients(ClusterCase):
         site = self.start("sites", names["make_client"](0), 0)
         exec(hooks, {**names, "simulate": lambda *args, **job: tributary.simulate(*args, dir=self.cluster.path("hooks"), **job)})
         site.result(100)
+        names.update(make_client=Regression, simulate=lambda *args, **job: tributary.simulate(*args, dir=self.cluster.path("ring"), **job))
+        with mock.patch.dict(os.environ, TRIBUTARY_JOB="ring"):
+            exec(nodes.replace('"nodes": 8', '"nodes": 8, "rounds": 2'), names)
+        self.assert_same(names["arrays"], names["result"].arrays)
 
 
 class Credentials(ClusterCase):

@@ -34,7 +34,9 @@ def changed(change):
     return Changed
 
 
-class Simulate(unittest.TestCase):
+class InFolder(unittest.TestCase):
+    """Runs each test in an empty working directory."""
+
     def setUp(self):
         environment = mock.patch.dict(os.environ, TRIBUTARY_WORKER=os.path.abspath(program()))
         environment.start()
@@ -44,6 +46,8 @@ class Simulate(unittest.TestCase):
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(folder.name)
 
+
+class Simulate(InFolder):
     def test_fedavg_matches_a_numpy_loop(self):
         result = tributary.simulate(Regression, federated={"clients": 4, "rounds": 20, "fraction_evaluate": 1, "local": {"lr": 0.1}})
         arrays, clients = Regression(0).get_parameters({}), [Regression(i) for i in range(4)]
@@ -116,8 +120,8 @@ class Simulate(unittest.TestCase):
             tributary.simulate(Regression, dir="run", **job)
         resumed, whole = tributary.simulate(Regression, dir="run", resume=True, **job), tributary.simulate(Regression, **job)
         self.assertEqual((resumed.digest, resumed.rounds), (whole.digest, whole.rounds))
-        with self.assertRaisesRegex(tributary.Invalid, "has finished"):
-            tributary.simulate(Regression, dir="run", resume=True, **job)
+        stored = tributary.simulate(changed(lambda *_: 1 / 0), dir="run", resume=True, **job)
+        self.assertEqual((stored.digest, stored.rounds), (whole.digest, whole.rounds))
 
     def test_bad_answers(self):
         for change, message in (

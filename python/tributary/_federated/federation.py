@@ -1,9 +1,11 @@
 """Submits a federated job to a cluster, and runs one of its clients."""
 
+import contextlib
 import logging
 import numbers
 import os
-from typing import Any, Optional, Sequence, Union
+import tempfile
+from typing import Any, Iterator, Optional, Sequence, Union
 
 import numpy as np
 
@@ -12,6 +14,7 @@ from ..errors import Invalid
 from ..worker import flags
 from .client_arrays import Arrays, BadUpdate, check_frozen, frozen_digests
 from .client_calls import Calls, ask_with_job, checked_client, new_job, own_parameters, start_worker, wait_flag
+from .state_files import OLD_WORKER, STATE_PROTOCOL, CallState
 
 log = logging.getLogger("tributary")
 
@@ -50,7 +53,7 @@ def submit(
         )
     client = checked_client(client, "client")
     _, initial, fields = new_job(client, initial_parameters, fields)
-    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca), job=fields)
     try:
         worker.write_first([initial])
         created = bool(ask_with_job(worker, "submit", fields, frozen_digests=frozen_digests(client))["made"])
@@ -69,6 +72,7 @@ def run_client(
     number: Optional[int] = None,
     replace: bool = False,
     reproducible: bool = False,
+    state: Union[str, os.PathLike, None] = None,
     key: Union[str, os.PathLike, None] = None,
     roster: Union[str, os.PathLike, None] = None,
     wait: Optional[float] = None,
@@ -100,6 +104,8 @@ def run_client(
             can compute. If your client adds noise for privacy, leave it False: a `TorchClient` then gets a secret seed
             from the operating system. A `NumPyClient` must draw its noise from an unseeded
             `np.random.default_rng()`, because an attacker could try all 2³¹ values of `config["seed"]`.
+        state: The folder in which this site keeps the files of `client_state`, which never leave it. The default is a
+            temporary folder, so pass one if the state has to survive a restart of this process.
         key, roster: Two file paths for secure aggregation (docs/secure-sum.md). `key` holds this site's secret key, and
             `roster` lists the public keys of all sites. If you pass them, the site joins only a job that uses secure
             aggregation with the same roster. If a site restarts in a round, such a job repeats the round by itself.
@@ -113,16 +119,41 @@ def run_client(
         raise Invalid(f"number={number!r}: want a client number, from 0")
     own = Arrays.of(client, own_parameters(client))
     keys = _site_keys(key, roster)
-    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)))
-    try:
+    access = flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait))
+    with _state_folder(state) as folder, contextlib.closing(start_worker(access)) as worker:
         calls = Calls(worker, own, secret_seeds=not reproducible)
         number = None if number is None else int(number)
         worker.watch()
-        reply = worker.ask("client", name=job, worker=name or "", client=number, replace=bool(replace), **keys)
+        reply = worker.ask(
+            "client", name=job, worker=name or "", client=number, replace=bool(replace), state_dir=folder, **keys
+        )
         _answer_calls(calls, client, reply, job, bool(keys))
         return calls.parameters()
-    finally:
-        worker.close()
+
+
+@contextlib.contextmanager
+def _state_folder(given: Union[str, os.PathLike, None]) -> Iterator[str]:
+    """Yields the absolute path of the folder for a site's states, or "" on a system without a temporary folder."""
+    if given is not None:
+        yield _writable_folder(given)
+        return
+    with contextlib.ExitStack() as stack:
+        folder = ""
+        with contextlib.suppress(OSError):  # A client without state also runs on a read-only file system.
+            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tributary-state-"))
+        yield folder
+
+
+def _writable_folder(given: object) -> str:
+    if not isinstance(given, (str, os.PathLike)) or not given:
+        raise Invalid(f"state={given!r:.40}: want the path of a folder")
+    folder = os.path.abspath(os.path.expanduser(given))
+    try:
+        os.makedirs(folder, mode=0o700, exist_ok=True)
+        tempfile.TemporaryFile(dir=folder).close()
+    except OSError as e:
+        raise Invalid(f"state={folder!r}: {e.strerror}: want a folder that this process can write") from None
+    return folder
 
 
 def _answer_calls(calls: Calls, client: Any, reply: dict, job: str, secure: bool) -> None:
@@ -162,8 +193,11 @@ def _answer(calls: Calls, client: Any, call: dict) -> dict:
     """
     part = "round" if call["method"] == "fit" else "the evaluation of round"
     failure = f"{part} {call['round']} gets no result from this client"
+    no_state = OLD_WORKER if calls.worker.protocol < STATE_PROTOCOL else "there is no temporary folder: pass state="
+    state = CallState(call.get("state"), f"client {call['client']} in round {call['round']}", no_state)
     try:
-        result = calls.invoke(client, call)
+        with state.current():
+            result = calls.invoke(client, call)
     except Invalid:
         raise
     except Exception as e:
@@ -171,7 +205,7 @@ def _answer(calls: Calls, client: Any, call: dict) -> dict:
         log.exception("%s: %s raised an exception%s", failure, call["method"], retry)
         return {"failed": True, "reason": f"raised {type(e).__name__}"[:40]}
     try:
-        return calls.answer(call, result)
+        return {**calls.answer(call, result), "stored": state.store()}
     except BadUpdate as e:
         log.error("%s: %s", failure, e)
         return {"failed": True, "reason": e.reason}

@@ -101,6 +101,8 @@ def wrap(
 
 
 def _refuse_unknown(options: dict) -> None:
+    if "decentralized" in options:
+        raise Invalid("decentralized: wrap() trains no nodes: pass clients to tributary.run_nodes")
     for name in options:
         if name not in _NOT_OF_RULE and "rule" not in options:
             raise TypeError(
