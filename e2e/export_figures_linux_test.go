@@ -42,7 +42,7 @@ func (r *rig) drained(command string, rate float64) (peak int) {
 	return peak
 }
 
-// TestExportFigures prints the figures of docs/benchmarks.md about exports and backups, and checks those of memory.
+// TestExportFigures prints the figures on exports in docs/reference/part-benchmarks.md, and checks those of memory.
 func TestExportFigures(t *testing.T) {
 	long(t, "exports of 100 M parameters, and the speed of a job during backups")
 	trained := func(t *testing.T, params int, sets ...string) *rig {

@@ -1,4 +1,4 @@
-"""The figures of docs/benchmarks.md about DeepFM with a table on a server, against torch in one process: `make bench-deepfm`.
+"""Measures DeepFM with a table on a server, against torch in one process: `make bench-deepfm`.
 
 Both sides have one thread, the same dense initial values and the same batches. Torch has `Embedding(sparse=True)` with a row for each id
 of the data, and Adagrad. A step's time does not include making its batch.

@@ -69,7 +69,7 @@ bench-step: ## the table of docs/benchmarks.md: whole steps, separate processes 
 bench-transport: ## tensors over every way between two processes, beside plain frames over TCP; JSON=1, TURNS=3
 	$(GO) run ./cmd/ps bench transport --turns $(TURNS) $(LINES)
 
-bench-scale: ## the tables and pictures of docs/benchmarks.md
+bench-scale: ## many workers, for docs/reference/cluster-benchmarks.md
 	$(GO) run ./cmd/ps bench scale --out docs
 
 bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/benchmarks.md
