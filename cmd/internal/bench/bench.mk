@@ -41,7 +41,7 @@ bench-links: build ## steps and transfers on a slow link, beside DDP; needs root
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_links.py $(ROWS)
 
 bench-machines: TURNS = 3
-bench-machines: build ## a step on 4 to 16 machines, beside DDP; needs root and make python-current; ROWS="4x4 cost" TURNS=1
+bench-machines: build ## a step on 4 to 16 machines, beside DDP; needs root and make python-current; ROWS="4x4 cost spot:default" TURNS=1
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_machines.py --turns $(TURNS) $(ROWS)
 
 bench-goodput: build ## what a crash and a missing machine cost, beside torchrun; needs root and make python-current
