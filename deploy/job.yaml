@@ -6,6 +6,10 @@
 #     kubectl apply -f deploy/job.yaml
 #
 # For another number of pods, change completions, parallelism and --machines.
+#
+# What was tested: these commands ran on Kubernetes 1.34, with a numpy script and two nodes in namespaces of one machine.
+# After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
+# NOT tested: NFS, GPUs and PyTorch pods.
 
 apiVersion: v1
 kind: Service
