@@ -135,7 +135,7 @@ func (m *listed) takePlace() error {
 		return err
 	}
 	m.announcer = newAnnouncer(m.Place, m.out, m.plan, notes)
-	if err := m.folder.Prepare(m.note(""), m.out.say); err != nil {
+	if err := m.folder.Prepare(m.note(), m.out.say); err != nil {
 		return err
 	}
 	if slices.Contains(m.plan.Deletes, m.folder.Holding(notes).Plan.Run) && m.cmd.From == "" {

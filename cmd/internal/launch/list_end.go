@@ -34,7 +34,7 @@ func (m *listed) leave(signalled context.Context, own *scripts) error {
 			if err == nil {
 				m.out.say("the others have taken over; the same command brings this machine back")
 			}
-			m.remember("")
+			m.remember()
 			m.sayLeaders()
 			return cmp.Or(err, cli.ErrStopped)
 		}
@@ -90,7 +90,7 @@ func (m *listed) endTogether(signalled context.Context, own *scripts) error {
 	}
 	m.peers.Finish(end, failure != nil || err != nil && ctx.Err() == nil)
 	s := m.awaitDuty(context.Background())
-	m.remember(end)
+	m.remember()
 	if s.Duty == machines.Return {
 		return errReturn
 	}
@@ -161,14 +161,16 @@ func (m *listed) stopAll(ctx context.Context) (machines.End, error) {
 }
 
 // note returns what this machine remembers for its next start.
-func (m *listed) note(end machines.End) machines.Note {
-	return machines.Note{Plan: m.plan, End: end, Led: m.announcer.leaders(), Term: m.peers.State().Term, Replaced: m.List.Replaced(m.hosts())}
+func (m *listed) note() machines.Note {
+	note := m.peers.Status().Note(m.Machine)
+	note.Led = m.announcer.leaders()
+	return note
 }
 
 // remember writes the note for this machine's next start.
-func (m *listed) remember(end machines.End) {
+func (m *listed) remember() {
 	m.announcer.update(m.peers)
-	if err := m.folder.Write(m.note(end)); err != nil {
+	if err := m.folder.Write(m.note()); err != nil {
 		m.log.Warn("the machine's note is not updated", "err", err) // Only later messages depend on the change.
 	}
 }

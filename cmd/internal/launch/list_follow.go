@@ -131,7 +131,7 @@ func (m *listed) recordHosts() {
 	if err := rundir.WriteBrokers(m.cmd.Dir, strings.Join(m.brokerURLs(), ",")); err != nil {
 		m.out.say("warning: the brokers' new addresses are not recorded: %v", err)
 	}
-	m.remember("")
+	m.remember()
 }
 
 const (

@@ -140,7 +140,7 @@ func (m *listed) noteLead() {
 		led = append(led, m.Name())
 	}
 	m.peers.Update(func(s *machines.State) { s.Led = led })
-	m.remember("")
+	m.remember()
 }
 
 // noteEnd records how the scripts have ended. The machine keeps serving.

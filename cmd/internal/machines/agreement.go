@@ -122,10 +122,7 @@ func (a *agreement) duty() (Duty, error) {
 
 // meetAgain returns to the handshake. The launcher keeps its place, and its folder has the given content.
 func (a *agreement) meetAgain(holds Holding) {
-	stopped := a.view.stoppedTerm()
-	if a.own.End == Stopped {
-		stopped = max(stopped, a.own.ClosedTerm)
-	}
+	stopped := max(a.view.stoppedTerm(a.own.Plan.Store), a.own.ClosedTerm)
 	a.update(func(s *State) {
 		*s = State{Started: s.Started, Changes: s.Changes, Phase: Meeting, Host: s.Host, Term: s.Term, StoppedTerm: stopped,
 			Processes: s.Processes, Ranks: s.Ranks, Reached: s.Reached, Holds: holds}
@@ -139,6 +136,8 @@ func (a *agreement) finish(end End, failed bool) {
 		s.Resumes = a.cfg.UntilFinished && s.Interrupted && s.Phase != Leaving && end != Finished && !failed
 		s.Phase = Closing
 		s.End = end
-		s.ClosedTerm = a.holders.latestTerm()
+		if s.Interrupted && end == Stopped {
+			s.ClosedTerm = a.holders.latestTerm()
+		}
 	})
 }

@@ -108,6 +108,18 @@ func TestMachineSleepsThroughAStop(t *testing.T) {
 	w.awaitTraining()
 }
 
+func TestOnlySurvivorMissesAStop(t *testing.T) {
+	w, all := training(t, 3)
+	w.cut("h0", "h1", 20*time.Second)
+	w.cut("h0", "h2", 20*time.Second)
+	w.signal(all[1])
+	w.signal(all[2])
+	w.pass(21 * time.Second)
+	w.start(w.list, 1)
+	w.start(w.list, 2)
+	w.awaitTraining()
+}
+
 func TestEvictedMachineReturnsAfterTheEnd(t *testing.T) {
 	for finishedIn, want := range map[int64]string{9: "the job has finished", 1: "the job is unfinished"} {
 		w := newWorld(t, 1, 3)

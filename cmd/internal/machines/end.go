@@ -12,7 +12,7 @@ func (a *agreement) whileRunning() (Duty, error) {
 	if !a.own.Interrupted && v.Any(func(s State) bool { return s.Interrupted }) {
 		a.update(func(s *State) { s.Interrupted = true })
 	}
-	missedStop := a.own.missedStop(v.stoppedTerm())
+	missedStop := a.own.missedStop(v.stoppedTerm(a.own.Plan.Store))
 	switch shared := a.sharedError(); {
 	case missedStop && a.phase == Leaving:
 		return Exit, nil

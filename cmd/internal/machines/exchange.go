@@ -209,7 +209,7 @@ func (x *exchange) refresh() {
 	}
 	view[x.cfg.Place] = x.own
 	x.hosts = make(List, len(view))
-	stopped := view.stoppedTerm()
+	stopped := view.stoppedTerm(view[max(0, view.First(State.hasPlan))].Plan.Store)
 	for place, s := range view {
 		x.hosts[place] = x.holders[place].Host
 		if s.isPresent() {

@@ -32,9 +32,17 @@ type Note struct {
 	End  End      `json:"end,omitempty"`
 	Led  []string `json:"led,omitempty"` // the machines that have led
 
-	Term int64 `json:"term,omitempty"` // See [State.Term].
+	Term        int64 `json:"term,omitempty"`         // See [State.Term].
+	StoppedTerm int64 `json:"stopped_term,omitempty"` // See [State.StoppedTerm].
 	// Replaced has the current machine for each entry of the launcher's list that was replaced.
 	Replaced map[string]string `json:"replaced,omitempty"`
+}
+
+// Note returns what the launcher of machine m remembers, without the machines that have led.
+func (s Status) Note(m Machine) Note {
+	own := s.View[m.Place]
+	return Note{Plan: own.Plan, End: own.End, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
+		Replaced: m.List.Replaced(s.Hosts)}
 }
 
 // hostsFor returns the machines that have replaced entries of the list.
@@ -122,6 +130,7 @@ func (f Folder) Holding(notes map[int]Note) (h Holding) {
 		}
 	}
 	_, h.Own = notes[f.Place]
+	h.StoppedTerm = notes[f.Place].StoppedTerm
 	h.Term = notes[f.Place].Term
 	h.Store = h.Own && notes[f.Place].Plan.Store == h.Plan.Store && rundir.Exists(f.Broker())
 	return h

@@ -28,11 +28,12 @@ func (p Plan) TrainersStandBy() bool { return p.Size >= 2*p.Trainers }
 
 // Holding describes what a machine has found in the run's folder.
 type Holding struct {
-	Plan  Plan    `json:",omitzero"` // the latest plan of any place in the folder
-	Runs  []int64 `json:",omitzero"` // the runs of all places in the folder
-	Own   bool    `json:",omitzero"` // The folder has this machine's place.
-	Store bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
-	Term  int64   `json:",omitzero"` // the last term of this machine's place in the folder
+	Plan        Plan    `json:",omitzero"` // the latest plan of any place in the folder
+	Runs        []int64 `json:",omitzero"` // the runs of all places in the folder
+	Own         bool    `json:",omitzero"` // The folder has this machine's place.
+	Store       bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
+	Term        int64   `json:",omitzero"` // the last term of this machine's place in the folder
+	StoppedTerm int64   `json:",omitzero"` // from the note of that place
 }
 
 // Decide returns the plan with which the machine starts, or nil if it has to wait. While patient is true, a run that

@@ -108,7 +108,7 @@ func (a *agreement) adopt(plan Plan) {
 		s.Phase = Starting
 		s.Plan = plan
 		s.Founders = founders
-		s.StoppedTerm = v.stoppedTerm()
+		s.StoppedTerm = v.stoppedTerm(plan.Store)
 		s.Term = max(s.Started+int64(a.now), a.holders.latestTerm()+1, s.StoppedTerm+1, s.Holds.Term+1)
 	})
 	a.learn(a.cfg.Place, a.own.holder())

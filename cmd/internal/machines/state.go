@@ -32,7 +32,8 @@ type State struct {
 	// Term is 0 until the launcher gets a plan, and then exceeds all terms that it has heard of. Of two launchers of one
 	// place, the one with the lower term ends.
 	Term int64 `json:",omitzero"`
-	// StoppedTerm is the highest term before the last stop after which launchers have returned to the handshake.
+	// StoppedTerm is the highest term before the last stop by signals that this launcher knows to be over. Without it,
+	// a launcher that was cut off meanwhile would take that stop for `tributary stop`.
 	StoppedTerm int64 `json:",omitzero"`
 
 	Processes int  // -n
@@ -60,7 +61,7 @@ type State struct {
 
 	Interrupted bool  `json:",omitzero"` // The run stops because of a signal to some launcher.
 	End         End   `json:",omitzero"` // how the jobs have ended; set in the phase Closing, like the next fields
-	ClosedTerm  int64 `json:"-"`         // the highest term at that time
+	ClosedTerm  int64 `json:"-"`         // the highest term at that time, if signals have stopped the jobs
 	Resumes     bool  `json:"-"`         // It will return to the handshake.
 }
 
@@ -182,9 +183,13 @@ func (v View) SharedError(own int) error {
 	return nil
 }
 
-func (v View) stoppedTerm() (term int64) {
+// stoppedTerm returns the highest [State.StoppedTerm] among the launchers, and among their folders of the given store.
+func (v View) stoppedTerm(store int64) (term int64) {
 	for _, s := range v {
 		term = max(term, s.StoppedTerm)
+		if s.Holds.Plan.Store == store {
+			term = max(term, s.Holds.StoppedTerm)
+		}
 	}
 	return term
 }

@@ -104,6 +104,7 @@ func (w *world) holding(m Machine) (h Holding) {
 		}
 	}
 	h.Own, h.Store, h.Term = has, has && m.HasBroker() && own.Plan.Store == h.Plan.Store, own.Term
+	h.StoppedTerm = own.StoppedTerm
 	return h
 }
 
@@ -266,7 +267,7 @@ func (w *world) step() {
 }
 
 func (w *world) remember(l *launcher) {
-	w.notes[w.folder(l.cfg.Machine)] = Note{Plan: l.own.Plan, End: l.own.End, Term: l.own.Term, Replaced: l.cfg.List.Replaced(l.hosts)}
+	w.notes[w.folder(l.cfg.Machine)] = l.status.Note(l.cfg.Machine)
 }
 
 // checkAdmission checks a launcher that has just got a plan.
