@@ -72,7 +72,7 @@ PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py)))
 # .ci/run has run the whole of a module that does not mention the long tier.
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
 LAUNCHER_MODULES = test_machines% test_launchers test_run test_shared_worker test_hangs test_drill test_last_leader
-RESEARCH_MODULES = test_paper% test_loss% test_preference_scripts test_ported test_optex test_ppo_drop
+RESEARCH_MODULES = test_paper% test_loss% test_preference_scripts test_optex test_ppo_drop
 LOOP_MODULES = test_differential test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS)
 

@@ -9,6 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
@@ -47,6 +48,7 @@ func learned(t *testing.T, s *job.Spec) string {
 // A model that learns five digits and then the others has lost the first, unless it keeps to
 // the past that its file tells.
 func TestPast(t *testing.T) {
+	tier.Long(t)
 	sets := []string{"steps=150", "chunk=0", "optimizer.hyper={lr: 0.03, weight_decay: 0}", "optimizer.schedule.kind=cosine"}
 	accuracy := func(s *job.Spec) float64 {
 		task, err := NewTask(s)

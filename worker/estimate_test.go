@@ -7,6 +7,7 @@ import (
 
 	"tributary/client"
 	"tributary/estimate"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
@@ -22,6 +23,7 @@ func estimateJob(t *testing.T, name string, sets ...string) *job.Spec {
 // Every estimate trains: servers, shards and workers give, bit for bit, what one loop over the
 // ranks gives.
 func TestEveryEstimate(t *testing.T) {
+	tier.Long(t)
 	for _, c := range append(estimate.Names(), "directions {central: false, unit: true}", "coordinates {sparsity: 0.5, scores: true, probes: 3}", "ranking {line_points: 3}",
 		"consensus {batch: 4, cooling: true}", "consensus {batch: 8, everybody: true, reduction: true}") {
 		t.Run(c, func(t *testing.T) {

@@ -36,7 +36,7 @@ func TestCases(t *testing.T) {
 		if err := os.Symlink(*program, filepath.Join(bin, "tributary")); err != nil {
 			t.Fatal(err)
 		}
-	} else if out, err := exec.Command("go", "build", "-o", filepath.Join(bin, "tributary"), "tributary/cmd/ps").CombinedOutput(); err != nil {
+	} else if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", filepath.Join(bin, "tributary"), "tributary/cmd/ps").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	findMessages(t, os.DirFS("../..")) // The test cache then knows that the result depends on the source.

@@ -3,9 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 func TestExamples(t *testing.T) {
+	tier.Long(t)
 	examples["papers"] = func(r *run) error { return papers(r, t.TempDir(), nil) }
 	for name, example := range examples {
 		var out strings.Builder

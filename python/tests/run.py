@@ -9,6 +9,7 @@ draws. A class whose tests mostly wait and share nothing sets `side_by_side = Tr
 
 import argparse
 import atexit
+import compileall
 import contextlib
 import gc
 import importlib
@@ -160,6 +161,8 @@ def main():
     options = parse_arguments()
     names = options.names or sorted(file.stem for file in HERE.glob("test_*.py"))
     set_environment()
+    # With PYTHONDONTWRITEBYTECODE, every script that a test starts would otherwise compile the package again.
+    compileall.compile_dir(HERE.parent / "tributary", quiet=2)
     preload(names)
     costs, failed = {}, []
     with tempfile.TemporaryDirectory(prefix="tributary-tests-") as path:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import unittest
 
+from cluster import long
 from test_arguments import WithCluster
 from tributary.worker import program
 
@@ -64,6 +65,7 @@ class Launchers(WithCluster):
         self.assertEqual(len({m["worker"] for m in first_view["ranks"]}), 2, "the job began without the second process")
         self.assertLess(max(abs(a - b) for a, b in zip(plain["values"], ddp["values"])), 1e-5)  # both see the same global batches
 
+    @long
     def test_diloco_page(self):
         self.assertGreater(float(self.run_script(script_of("diloco.md")).split()[-1]), 0.9)
 

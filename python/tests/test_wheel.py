@@ -68,6 +68,7 @@ class Wheel(unittest.TestCase):
 
         return run
 
+    @long
     def test_two_commands_of_the_readme(self):
         run, readme = self.shell(), (ROOT / "README.md").read_text()
         commands = re.search(r"```shell\n(make wheel.*?)```", readme, re.S)[1]
@@ -105,6 +106,7 @@ class Wheel(unittest.TestCase):
         extras = 'torch>=1.13; extra == "torch"', 'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"'
         self.assertEqual(requires.strip(), str(["numpy", *extras]))
 
+    @long
     def test_from_a_clone(self):
         """pip builds the package from the repository, or says what that needs."""
         if not importlib.util.find_spec("pip"):

@@ -58,6 +58,7 @@ func trained(t *testing.T, assignments string) []measure.Value {
 // DPO's optimum is reference·exp(sharpness·reward/beta). With two tokens a policy that sees only
 // the token before can be that one, and its regret, beta/sharpness times its divergence from it, is 0.
 func TestDPOReachesItsOptimum(t *testing.T) {
+	tier.Long(t)
 	regret := func(more string) float64 {
 		x, _ := measure.Find(trained(t, "world=letters world.steps=2 world.hyper.beta=0.25 world.games=512 batch=512 ranks=1 optimizer.schedule.kind=cosine "+more), "regret")
 		return x

@@ -18,6 +18,7 @@ import (
 
 	"tributary/cmd/internal/jobflags"
 	"tributary/cmd/internal/rundir"
+	"tributary/internal/tier"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"
@@ -103,6 +104,7 @@ func TestA2CIsPPO(t *testing.T) {
 }
 
 func TestPoliciesLearn(t *testing.T) {
+	tier.Long(t)
 	for sets, want := range map[string]float64{
 		"world=cartpole steps=400 world.epochs=5":                                                                                                                            100,
 		"world=cartpole steps=400 world.epochs=5 objective.hyper.normalize=all":                                                                                              100,
