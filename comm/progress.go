@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"tributary/internal/wake"
 )
 
 // MinRate is the speed, in bytes per second, below which a transfer does not count as making progress.
@@ -138,10 +140,10 @@ func (w *watchdog) closeDeadSockets(ctx context.Context) {
 	}
 }
 
-// sleep waits for d, and reports false if ctx ends first.
+// sleep waits for about d, and reports false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
-	case <-time.After(d):
+	case <-wake.After(d):
 		return true
 	case <-ctx.Done():
 		return false

@@ -46,7 +46,8 @@ func AskReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
 	}
 	ctx, cancel := context.WithTimeout(ctx, troubleWait)
 	defer cancel()
-	sub, err := nc.SubscribeSync(ReachReplyPrefix + rand.Text())
+	answer := make(chan *nats.Msg, 1) // SubscribeSync would allocate a queue of 512 KiB.
+	sub, err := nc.ChanSubscribe(ReachReplyPrefix+rand.Text(), answer)
 	if err != nil {
 		return Reach{}
 	}
@@ -54,11 +55,14 @@ func AskReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
 	if nc.PublishRequest(ReachPrefix+broker, sub.Subject, nil) != nil {
 		return Reach{}
 	}
-	var r Reach
-	if m, err := sub.NextMsgWithContext(ctx); err != nil || json.Unmarshal(m.Data, &r) != nil {
-		return Reach{}
+	select {
+	case m := <-answer:
+		if r := (Reach{}); json.Unmarshal(m.Data, &r) == nil {
+			return r
+		}
+	case <-ctx.Done():
 	}
-	return r
+	return Reach{}
 }
 
 // MissingRoutes asks nc's broker and its peers for their routes. It describes those that are missing, or returns "".

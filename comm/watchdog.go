@@ -45,17 +45,10 @@ type watchdog struct {
 func (w *watchdog) run(closed <-chan struct{}) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-closed; cancel() }()
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
 	go w.closeDeadSockets(ctx)
 	var watched *socket
 	var received uint64
-	for heard := time.Now(); ; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for heard := time.Now(); sleep(ctx, watchEvery); {
 		s := w.dialer.current.Load()
 		if s == nil {
 			continue

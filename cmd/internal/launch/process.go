@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/attach"
+	"tributary/internal/wake"
 )
 
 // Without --max-restarts, a process has defaultRestarts, and gets them back when it has trained for forgiveAfter.
@@ -115,8 +116,6 @@ func (p *process) run(cmd *exec.Cmd) error {
 
 // await follows the journal until the process has exited or timed out.
 func (p *process) await(exited <-chan error) error {
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		select {
 		case err := <-exited:
@@ -124,7 +123,7 @@ func (p *process) await(exited <-chan error) error {
 				return timeout
 			}
 			return err
-		case <-tick.C:
+		case <-wake.After(wake.Grid):
 		}
 		if timeout := p.readJournal(); timeout != nil {
 			select {
