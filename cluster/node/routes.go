@@ -18,6 +18,10 @@ import (
 // dialAgain is how long checkpoint transfers use the broker after a direct connection to a server has failed.
 const dialAgain = time.Minute
 
+// addressAttempts is how often a server asks for the token of an endpoint that it knows to exist. If a busy broker
+// delays the answer, the copies would otherwise add to that broker's load.
+const addressAttempts = 4
+
 // renewTokenEvery is how often a server renews its access token at another server's endpoint, where it lasts 15 seconds.
 const renewTokenEvery = 5 * time.Second
 
@@ -73,8 +77,12 @@ func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	request := wire.Header{Kind: wire.AskAddress, Seq: rand.Uint64()}
 	var token string
 	if address == "" || o.DialWithToken != nil {
-		var current string
-		current, token, _ = t.askAddress(ctx, to, request) // Earlier versions do not answer, and accept shared credentials.
+		current, answered := "", false
+		for range addressAttempts { // Earlier versions do not answer, and accept shared credentials.
+			if current, token, answered = t.askAddress(ctx, to, request); answered || address == "" {
+				break
+			}
+		}
 		address = cmp.Or(address, current)
 	}
 	if ctx.Err() != nil {

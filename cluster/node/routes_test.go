@@ -110,7 +110,7 @@ func TestTokenIsRenewedDuringCopies(t *testing.T) {
 		<-time.After(time.Minute + time.Second) // in virtual time
 		w.leave(t.Context())
 		<-time.After(time.Minute)
-		if want := 1 + int(time.Minute/renewTokenEvery); len(requests) != want || <-requests != wire.AskAddress {
+		if want := addressAttempts + int(time.Minute/renewTokenEvery); len(requests) != want || <-requests != wire.AskAddress { // The holder never answers.
 			t.Errorf("%d requests through the broker, want %d for the address", len(requests), want)
 		}
 	})

@@ -131,6 +131,12 @@ func (p *passes) deadline(t time.Duration) time.Time {
 	return time.Now().Add(stretch(p.count.Load()) * t)
 }
 
+// helloDeadline returns the time by which a client that begins its handshake now must have authenticated.
+func (p *passes) helloDeadline() time.Time {
+	count := p.count.Load()
+	return time.Now().Add(max(stretch(count)*helloTimeout, helloStretch(count)*dialTimeout))
+}
+
 // holds reports whether token is m's access token and has not expired.
 func (p *passes) holds(m member, token string, now time.Time) bool {
 	p.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"tributary/comm"
+	"tributary/internal/wake"
 )
 
 // progressConn is a socket, below TLS, whose deadlines are postponed while bytes move. A transfer can therefore take any
@@ -109,7 +110,7 @@ func (d *deadline) set(t time.Time) error {
 	}
 	now := time.Now()
 	d.timeout = t.Sub(now)
-	return d.apply(now.Add(d.timeout / checksPerTimeout))
+	return d.apply(now.Add(wake.Align(d.timeout / checksPerTimeout)))
 }
 
 // resumes records that a read or write has moved n bytes and returned err. It reports whether the call was only
@@ -130,5 +131,5 @@ func (d *deadline) resumes(n int64, err error) bool {
 	if left <= 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	return d.apply(now.Add(min(left, d.timeout/checksPerTimeout))) == nil
+	return d.apply(now.Add(min(left, wake.Align(d.timeout/checksPerTimeout)))) == nil
 }
