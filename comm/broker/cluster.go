@@ -31,6 +31,9 @@ type Cluster struct {
 	Size   int      // number of brokers
 	Port   int      // the port on which this broker listens for the others
 	Routes []string // HOST:PORT of the other brokers; may include this one
+	// FixedNames promises that a broker which replaces another takes its name. A new broker then skips a check that
+	// delays the cluster's first election by several seconds.
+	FixedNames bool
 }
 
 // maxBrokers is the maximum size of a cluster. Brokers beyond the third only carry messages.

@@ -29,7 +29,7 @@ var errAbsentReplica = errors.New("holds no replica of the store")
 // joins the cluster without JetStream, which makes it no voter. It passes if the other brokers do not answer.
 func (b *Broker) checkNewName() error {
 	o := b.opts
-	if !b.unused || o.Cluster.Name == "" || !slices.ContainsFunc(o.Cluster.Routes, listens) {
+	if !b.unused || o.Cluster.Name == "" || o.Cluster.FixedNames || !slices.ContainsFunc(o.Cluster.Routes, listens) {
 		return nil
 	}
 	o.Logger = slog.New(slog.DiscardHandler) // The real start logs the warnings.

@@ -120,7 +120,7 @@ func (m *listed) startOwnBroker() (err error) {
 	o := broker.Options{Host: m.Listen, Port: m.Port, Name: machines.BrokerName(m.Place), StoreDir: m.folder.Broker(), Logger: m.log}
 	if m.List.Brokers() > 1 {
 		o.Cluster = broker.Cluster{Name: fmt.Sprint("run-", m.plan.Store), Size: m.List.Brokers(), Port: m.Port + machines.RoutePort,
-			Routes: m.At(m.hosts()).BrokerAddresses(machines.RoutePort)}
+			Routes: m.At(m.hosts()).BrokerAddresses(machines.RoutePort), FixedNames: true}
 	}
 	if o.Keys, err = m.readKeys(); err != nil {
 		return err
