@@ -116,6 +116,10 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 	}
 	j := &JetStream{o: o, nc: nc, js: js, clustered: nc.ConnectedClusterName() != ""}
 	j.life, j.end = context.WithCancel(context.Background())
+	patience := attemptLimit
+	if j.clustered {
+		patience = firstLookup
+	}
 	err = j.retry(ctx, func(ctx context.Context) error {
 		ctx, cancel := j.attempt(ctx)
 		defer cancel()
@@ -123,7 +127,8 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 		if err := j.connected(); err != nil {
 			return err
 		}
-		if err := j.attach(ctx); err != nil {
+		if err := j.attach(ctx, patience); err != nil {
+			patience = min(patience+patience/4, attemptLimit)
 			return err
 		}
 		j.checked.Store(reconnects)
@@ -155,10 +160,12 @@ func (j *JetStream) Reopen(ctx context.Context) (*JetStream, error) {
 }
 
 // attach looks up the bucket's stream, or creates it, and validates its configuration. If several processes create the
-// stream concurrently, one succeeds and the others find it on their next attempt.
-func (j *JetStream) attach(ctx context.Context) error {
+// stream concurrently, one succeeds and the others find it on their next attempt. patience limits the lookup.
+func (j *JetStream) attach(ctx context.Context, patience time.Duration) error {
 	prefix := "$KV." + j.o.Bucket + "."
-	s, err := j.js.Stream(ctx, j.streamName())
+	lookup, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	s, err := j.js.Stream(lookup, j.streamName())
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		s, err = j.create(ctx, j.config(prefix+rand.Text()+"."))
 	}

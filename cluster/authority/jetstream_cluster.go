@@ -19,6 +19,8 @@ const (
 	// electionLimit is the default timeout of calls in a cluster. Its servers take up to 9 s to detect a lost leader,
 	// and as long again after a split vote.
 	electionLimit = 20 * time.Second
+	// firstLookup is the first timeout for finding the bucket. Until a new cluster has a leader, it ignores requests.
+	firstLookup = 300 * time.Millisecond
 	// A watch asks the leader of a cluster for changes when a writer announces one. It also asks after a pause that
 	// doubles from firstPoll to lastPoll, because announcements get lost, and expiries and older programs make none.
 	firstPoll = 50 * time.Millisecond

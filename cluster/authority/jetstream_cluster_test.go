@@ -1,6 +1,7 @@
 package authority_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -97,5 +98,31 @@ func TestReopen(t *testing.T) {
 	defer next.Close()
 	if after := cas(t, next, authority.Op{Key: "k"}); after <= before {
 		t.Errorf("revision %d after %d", after, before)
+	}
+}
+
+// A listing ends although its keys change faster than they can be read one by one, as the leases of many servers do.
+func TestListOfBusyKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: a listing on three brokers runs without -short")
+	}
+	t.Parallel()
+	c := startTrio(t)
+	writer := open(t, c[0].connect(t), authority.JetStreamOptions{})
+	var leases []authority.Lease
+	for i := range 3 {
+		lease, err := writer.Lease(t.Context(), fmt.Sprint("node.", i), nil, time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		leases = append(leases, lease)
+	}
+	p, nc := c[0].through(t)
+	reader := open(t, nc, authority.JetStreamOptions{})
+	p.set(func(toServer bool, b []byte) bool { // Every read is overtaken by a renewal.
+		return !toServer || !bytes.Contains(b, []byte("MSG.GET")) || leases[0].Renew(t.Context()) == nil
+	})
+	if entries, err := reader.List(t.Context(), "node."); err != nil || len(entries) != len(leases) {
+		t.Errorf("%d entries, %v", len(entries), err)
 	}
 }

@@ -114,7 +114,10 @@ func (j *JetStream) List(ctx context.Context, prefix string) ([]Entry, error) {
 }
 
 func (j *JetStream) listOnce(ctx context.Context, prefix string) (map[string]Entry, error) {
-	r, err := j.openReader(ctx, prefix)
+	if j.replicas() > 1 {
+		return j.listByKey(ctx, prefix)
+	}
+	r, err := j.openConsumer(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
