@@ -21,14 +21,40 @@ func (m Machines) awaitServers(ctx context.Context, auth authority.Authority, sp
 		return
 	}
 	deadline := time.Now().Add(leasePatience)
-	for ctx.Err() == nil {
+	for pause := 200 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		if _, err := admin.EligibleServers(ctx, auth, spec, m.Servers, 0); !errors.Is(err, admin.ErrTooFewNodes) {
+			return
+		}
+		if _, err := admin.Job(ctx, auth, spec.Name); err == nil { // Another script has found them all.
 			return
 		}
 		if time.Now().After(deadline) {
 			warn(fmt.Sprintf("job %q starts with fewer than the list's %d servers, so its steps may be slower", spec.Name, m.Servers))
 			return
 		}
-		admin.Sleep(ctx, 200*time.Millisecond)
+		admin.Sleep(ctx, pause)
 	}
+}
+
+// storePatience is how long the scripts of a list of machines wait for a slow store. They all use it at once, and a
+// restart of all of them would only add to its load.
+const storePatience = 10 * time.Minute
+
+// awaitStore calls try, and repeats it with growing pauses while the store does not answer. It gives up after
+// s.Patience, or after storePatience under a list of machines.
+func (s *server) awaitStore(ctx context.Context, try func() error) error {
+	patience := s.Patience
+	if s.Machines.Servers > 0 {
+		patience = max(patience, storePatience)
+	}
+	deadline := time.Now().Add(patience)
+	err := try()
+	for pause := 250 * time.Millisecond; time.Now().Before(deadline); pause = min(2*pause, 8*time.Second) {
+		if !errors.Is(err, authority.ErrUnavailable) || errors.Is(err, authority.ErrFull) || !admin.Sleep(ctx, pause) {
+			break
+		}
+		s.waiting(fmt.Sprintf("waiting for the brokers' store: %v", err))
+		err = try()
+	}
+	return err
 }
