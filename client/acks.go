@@ -134,6 +134,7 @@ func (p *pushes) mark(c *contribution, chunk int, to chunkState) {
 		c.out[k]--
 	}
 	c.state[chunk] = to
+	c.probes.forget()
 	c.since, c.wait = p.now, p.pulls.retryDelay()
 	if to == done {
 		c.left--
@@ -165,6 +166,7 @@ func (p *pushes) handleArrived(m *wire.Message) {
 		return
 	}
 	c := p.flight[i]
+	c.probes.noteAnswer(int(m.Shard))
 	for ci := rg.Lo; ci < rg.Hi; ci++ {
 		at, bit := (ci-rg.Lo)/8, byte(1)<<((ci-rg.Lo)%8)
 		switch {
@@ -190,6 +192,8 @@ func (p *pushes) resend(c *contribution, chunk int) {
 	}
 	c.state[chunk] = unsent
 	c.acked[chunk] = 0
+	c.sentBelow = min(c.sentBelow, chunk)
+	c.probes.forget()
 	c.next[k] = min(c.next[k], chunk)
 	p.stats.Repushed++
 }

@@ -22,6 +22,10 @@ type download struct {
 	since     time.Duration // time of the last arrival or probe
 	wait      time.Duration // timeout, counted from since
 	turn      int           // chunk offset at which the next probes begin
+	probed    sample        // the servers that got the last probes
+	// changed covers the chunks that have arrived or were lost since want last ran with the given window.
+	changed layout.Range
+	window  int
 }
 
 // start resets d so that all of the given number of chunks are missing, with a timeout of wait.
@@ -32,6 +36,8 @@ func (d *download) start(chunks int, now, wait time.Duration) {
 	clear(d.got)
 	clear(d.asked)
 	d.left, d.broadcast, d.since, d.wait = chunks, false, now, wait
+	d.changed = layout.Range{Hi: chunks}
+	d.probed = nil
 }
 
 // want calls ask for missing chunks that are not yet requested, lowest first, keeping at most window requests
@@ -40,8 +46,17 @@ func (d *download) want(shards []layout.Range, window int, ask func(shard, chunk
 	if d.left == 0 || d.broadcast {
 		return
 	}
-	for k, r := range shards {
-		out := 0
+	if window != d.window {
+		d.window = window
+		d.changed = layout.Range{Hi: len(d.got)}
+	}
+	changed := d.changed
+	d.changed = layout.Range{Lo: len(d.got)}
+	if changed.Lo >= changed.Hi {
+		return
+	}
+	for k := shardOf(shards, changed.Lo); k < len(shards) && shards[k].Lo < changed.Hi; k++ {
+		r, out := shards[k], 0
 		for ci := r.Lo; ci < r.Hi && out < window; ci++ {
 			if d.got[ci] {
 				continue
@@ -55,10 +70,15 @@ func (d *download) want(shards []layout.Range, window int, ask func(shard, chunk
 	}
 }
 
+func (d *download) noteChange(chunk int) {
+	d.changed = layout.Range{Lo: min(d.changed.Lo, chunk), Hi: max(d.changed.Hi, chunk+1)}
+}
+
 // have records that a chunk arrived, and restarts the timeout with duration wait.
 func (d *download) have(chunk int, now, wait time.Duration) {
 	d.got[chunk], d.asked[chunk] = true, false
 	d.left--
+	d.noteChange(chunk)
 	d.since, d.wait = now, wait
 }
 
@@ -67,6 +87,7 @@ func (d *download) have(chunk int, now, wait time.Duration) {
 func (d *download) lost(chunk int) {
 	if !d.got[chunk] {
 		d.asked[chunk], d.broadcast = false, false
+		d.noteChange(chunk)
 	}
 }
 
@@ -98,17 +119,33 @@ func (d *download) overdue(shards []layout.Range, now, longest time.Duration, as
 	}
 	d.since, d.wait = now, min(2*d.wait, longest)
 	for k, r := range shards {
-		n := 0
-		for i := range r.Len() {
-			ci := r.Lo + (i+d.turn)%r.Len()
-			if !d.got[ci] && (d.broadcast || d.asked[ci]) && n < askAbout {
-				n++
-				ask(k, ci, probe)
-			}
-		}
+		d.eachAwaited(r, func(chunk int) { ask(k, chunk, probe) })
 	}
 	d.turn += askAbout
 	return true
+}
+
+// eachAwaited calls f for up to askAbout of the given chunks that should be on their way.
+func (d *download) eachAwaited(chunks layout.Range, f func(chunk int)) {
+	for i, n := 0, 0; i < chunks.Len() && n < askAbout; i++ {
+		if ci := chunks.Lo + (i+d.turn)%chunks.Len(); !d.got[ci] && (d.broadcast || d.asked[ci]) {
+			n++
+			f(ci)
+		}
+	}
+}
+
+// noteProbes records which servers have just been probed.
+func (d *download) noteProbes(servers sample) { d.probed = servers }
+
+// pullHeader returns the Pull header that requests the chunks of v.
+func (p *pulls) pullHeader(v *version) wire.Header {
+	h := p.header(wire.Pull)
+	h.Step = v.v
+	if p.async() {
+		h.Step, h.Seq = math.MaxUint64, v.v
+	}
+	return h
 }
 
 // downloads yields each download that the session is waiting for, with the Pull header that requests its chunks.
@@ -116,12 +153,7 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 	pull := s.header(wire.Pull)
 	for i := range s.pulls.vers {
 		if v := &s.pulls.vers[i]; v.used && v.left > 0 {
-			h := pull
-			h.Step = v.v
-			if s.async() {
-				h.Step, h.Seq = math.MaxUint64, v.v
-			}
-			if !yield(&v.download, h) {
+			if !yield(&v.download, s.pulls.pullHeader(v)) {
 				return
 			}
 		}

@@ -96,6 +96,9 @@ type contribution struct {
 	wait    time.Duration
 	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
 
+	sentBelow int // no lower chunk is unsent
+	probes    pushProbes
+
 	means    []meanState // by chunk, in the carrier of a bundle whose means the driver takes
 	screened []screened  // indexed like bytes: what the driver has found while it took them
 

@@ -29,8 +29,10 @@ type rankState struct {
 	left   int
 	seq    uint64
 	asked  time.Duration
-	issued bool // the application is computing next
-	own    bool // this worker computed the step before next
+	wait   time.Duration // the delay before the unanswered queries are repeated
+	probed sample        // the servers that got the last repetition
+	issued bool          // the application is computing next
+	own    bool          // this worker computed the step before next
 
 	prefixes bool // all shards that have replied take prefixes of contributions
 
@@ -121,7 +123,7 @@ func (rs *rankSet) forgetSteps() {
 // expireQueries makes askWhere repeat its unanswered queries at once.
 func (rs *rankSet) expireQueries() {
 	for _, r := range rs.served {
-		r.asked = rs.now - rs.cfg.Retry
+		r.wait = 0
 	}
 }
 
@@ -134,28 +136,37 @@ func (rs *rankSet) sorted() []*rankState {
 	return all
 }
 
-// askWhere asks all shards for the next step of each newly assigned rank.
+// askWhere asks all shards for the next step of each newly assigned rank. It repeats the query for one shard of each
+// server. The delay grows slowly, because it adds to the time that shards take to load a checkpoint.
 func (rs *rankSet) askWhere() {
 	for _, r := range rs.sorted() {
-		if r.known || r.heard != nil && rs.now-r.asked < rs.cfg.Retry {
+		if r.known || r.heard != nil && rs.now-r.asked < r.wait {
 			continue
 		}
-		if r.heard == nil || r.left == 0 {
+		first := r.heard == nil || r.left == 0
+		if first {
 			r.heard = make([]bool, len(rs.ranges))
 			r.needs = make([]uint64, len(rs.ranges))
 			r.left = len(rs.ranges)
 			r.seq = rs.nextSeq()
 			r.prefixes = true
+			r.wait = 0
 		}
 		r.asked = rs.now
+		r.wait = min(max(rs.cfg.Retry, r.wait+r.wait/8), maxBackoff*rs.cfg.Retry)
+		r.probed = sample{}
 		for k := range rs.ranges {
-			if !r.heard[k] {
-				h := rs.header(wire.Where)
-				h.Rank, h.Seq = uint32(r.rank), r.seq
-				rs.toShard(k, h, nil)
+			if !r.heard[k] && (first || r.probed.admits(rs.core, k)) {
+				rs.sendWhere(r, k)
 			}
 		}
 	}
+}
+
+func (rs *rankSet) sendWhere(r *rankState, shard int) {
+	h := rs.header(wire.Where)
+	h.Rank, h.Seq = uint32(r.rank), r.seq
+	rs.toShard(shard, h, nil)
 }
 
 // collectHere records a shard's reply to askWhere. It returns the rank if all shards have now replied, and else nil.
@@ -168,6 +179,12 @@ func (rs *rankSet) collectHere(m *wire.Message) *rankState {
 	r.needs[m.Shard] = m.Step
 	r.prefixes = r.prefixes && wire.AbilitiesOf(&m.Header).Prefixes
 	r.left--
+	r.wait = min(r.wait, rs.cfg.Retry) // The other shards are probably ready soon.
+	for _, k := range r.probed.expand(rs.core, int(m.Shard)) {
+		if !r.heard[k] {
+			rs.sendWhere(r, k)
+		}
+	}
 	if r.left > 0 {
 		return nil
 	}

@@ -86,8 +86,7 @@ func (s *Seat) wait(ctx context.Context, try func() bool) error {
 	defer s.waits.leave()
 	return s.w.waitAndTell(ctx, try, s.opts.OnWait, func() (text string, quiet bool) {
 		_ = s.w.call(ctx, func() { // The wait itself reports an error.
-			text = s.shared.state.waiting(s.state)
-			quiet = !s.shared.state.started && s.w.now() < quietStart
+			text, quiet = s.shared.state.waiting(s.state, s.w.now())
 		})
 		if text == "" {
 			return s.w.waitToReport()

@@ -348,21 +348,22 @@ func (g *sharing) owed(a *seat) readyWork {
 	return readyWork{}
 }
 
-// waiting describes what blocks a on this machine, or returns "" if nothing does.
-func (g *sharing) waiting(a *seat) string {
+// waiting describes what blocks a on this machine, or returns "" if nothing does. quiet is true if the wait is not
+// worth a message yet.
+func (g *sharing) waiting(a *seat, now time.Duration) (text string, quiet bool) {
 	served := len(g.ses.ranks.served)
 	switch {
 	case served == 0:
-		return ""
+		return "", false
 	case !g.started:
-		return fmt.Sprintf("waiting for the processes of this machine: %d of %d have joined", g.countActive(), g.opts.StartWith)
+		return fmt.Sprintf("waiting for the processes of this machine: %d of %d have joined", g.countActive(), g.opts.StartWith), now < quietStart
 	case len(g.ranksOf(a)) == 0:
-		return fmt.Sprintf("waiting as a spare: other processes have the %d ranks of this machine", served)
+		return fmt.Sprintf("waiting as a spare: other processes have the %d ranks of this machine", served), false
 	}
 	for _, b := range g.seats {
 		if owed := g.owed(b); owed.exists && b != a {
-			return fmt.Sprintf("step %d waits for rank %d (process %d of this machine)", owed.step, owed.rank, b.index)
+			return fmt.Sprintf("step %d waits for rank %d (process %d of this machine)", owed.step, owed.rank, b.index), g.ses.pulls.isUsualStep(now)
 		}
 	}
-	return ""
+	return "", false
 }

@@ -156,8 +156,9 @@ func (p *pulls) markLost(m *wire.Message, ci int) {
 	if !p.async() {
 		v = &p.vers[m.Step%uint64(len(p.vers))]
 	}
-	if v.used && (p.async() && v.v == m.Seq || !p.async() && v.v == m.Step) && !p.handleIfMissed(m, v) {
+	if v.used && (p.async() && v.v == m.Seq || !p.async() && v.v == m.Step) && !p.handleIfMissed(m, v) && !v.got[ci] {
 		v.lost(ci)
+		p.probeRestOfServer(v, m)
 	}
 }
 

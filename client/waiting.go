@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -120,24 +121,46 @@ func (s *Session) handleWaiting(m *wire.Message) {
 	if len(m.Tail) != (s.plan.Ranks+7)/8 || int(m.Chunk) >= s.plan.Layout.Chunks() {
 		return
 	}
+	s.pushes.noteWaiting(m)
 	if s.expectsLowerShard(int(m.Shard)) {
 		return // Healthy ranks hold this shard's chunks back until the lower ones complete; see [serverWindows].
 	}
-	var others []string
+	var others []int
 	for rank := range s.plan.Ranks {
 		if m.Tail[rank/8]&(1<<(rank%8)) != 0 && s.ranks.served[rank] == nil {
-			if len(others) == 20 {
-				others = append(others, "and more")
-				break
-			}
-			who := "nobody"
-			if mem, ok := s.led.Member(rank); ok {
-				who = mem.Worker
-			}
-			others = append(others, fmt.Sprintf("%s (%s)", s.led.Round.Who(rank), who))
+			others = append(others, rank)
 		}
 	}
 	if len(others) > 0 {
-		s.joining.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", ")))
+		s.joining.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), s.nameRanks(others)))
 	}
+}
+
+// namedRanks is the number of ranks that a message names.
+const namedRanks = 3
+
+// nameRanks lists the first few ranks with their workers, and counts the others.
+func (c *core) nameRanks(ranks []int) string {
+	var names []string
+	for _, rank := range ranks[:min(len(ranks), namedRanks)] {
+		who := "nobody"
+		if member, ok := c.led.Member(rank); ok {
+			who = member.Worker
+		}
+		names = append(names, fmt.Sprintf("%s (%s)", c.led.Round.Who(rank), who))
+	}
+	text := strings.Join(names, ", ")
+	if len(ranks) > namedRanks {
+		text += fmt.Sprintf(" and %d more", len(ranks)-namedRanks)
+	}
+	return text
+}
+
+// usualFirstStep is how long a worker's first step may take before it counts as unusually long.
+const usualFirstStep = 30 * time.Second
+
+// isUsualStep reports whether the current step has so far taken less than twice as long as recent ones. A wait for other
+// ranks is then not worth a message.
+func (p *pulls) isUsualStep(now time.Duration) bool {
+	return now-p.wholeAt < cmp.Or(2*p.pace, usualFirstStep)
 }

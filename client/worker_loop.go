@@ -7,6 +7,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/trace"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 	"tributary/protocol"
 )
 
@@ -23,10 +24,13 @@ func (w *Worker) receive(_ string, m *wire.Message) {
 // until Close.
 func (w *Worker) run() {
 	defer close(w.ended)
-	every := w.ses.TickEvery()
-	tick := time.NewTicker(every)
+	tick := time.NewTimer(w.ses.TickEvery())
 	defer tick.Stop()
-	for {
+	for slow := false; ; {
+		if slow && w.longerTick() == 0 {
+			slow = false
+			tick.Reset(w.ses.TickEvery())
+		}
 		select {
 		case m := <-w.inbox:
 			kind, t0, skipped := m.Kind, time.Now(), w.ses.led.Skipped
@@ -52,6 +56,9 @@ func (w *Worker) run() {
 				w.timeStep()
 			}
 			w.send(w.ses.Tick(w.now()))
+			longer := w.longerTick()
+			slow = longer != 0
+			tick.Reset(max(longer, w.ses.TickEvery()))
 		case f := <-w.calls:
 			f()
 			continue // the caller need not be woken for its own change
@@ -59,24 +66,27 @@ func (w *Worker) run() {
 			w.send(w.ses.Leave())
 			return
 		}
-		e := w.ses.TickEvery() // the job sets the interval
-		if w.ses.plan == nil {
-			e = max(e, w.ses.joining.joinWait/4) // nothing but the next join request can be due
-		}
-		if e != every {
-			every = e
-			tick.Reset(e)
-		}
 		w.heartbeat.set(w.ses)
 		w.wakeCallers()
 	}
 }
 
+// longerTick returns the time until the next tick if the session needs fewer ticks than usual, and otherwise 0.
+func (w *Worker) longerTick() time.Duration {
+	switch {
+	case w.ses.plan == nil: // Nothing but the next join request can be due.
+		return w.ses.joining.joinWait / 4
+	case w.ses.hasNoTimerWithin(wake.Grid):
+		return wake.Next(wake.Grid)
+	}
+	return 0
+}
+
 // wakeCallers lets every waiting caller try again.
 func (w *Worker) wakeCallers() {
-	for _, wake := range w.waiters {
+	for _, woken := range w.waiters {
 		select {
-		case wake <- struct{}{}:
+		case woken <- struct{}{}:
 		default:
 		}
 	}
@@ -160,31 +170,35 @@ func (w *Worker) wait(ctx context.Context, try func() bool) error {
 	return w.waitAndTell(ctx, try, w.opts.OnWait, w.waitToReport)
 }
 
+// lookAgain is the interval at which a waiting caller tries again without being woken.
+const lookAgain = 250 * time.Millisecond
+
 // waitAndTell is like wait, but passes the texts of describe to tell.
 func (w *Worker) waitAndTell(ctx context.Context, try func() bool, tell func(string), describe func() (text string, quiet bool)) error {
-	ok, wake := false, make(chan struct{}, 1)
+	ok, woken := false, make(chan struct{}, 1)
 	attempt := func() {
 		if ok = try(); !ok {
-			w.waiters = append(w.waiters, wake)
+			w.waiters = append(w.waiters, woken)
 		}
 	}
 	w.waits.enter()
 	defer w.waits.leave()
 	t0, tellAt := time.Now(), time.Second
-	every := time.NewTicker(250 * time.Millisecond)
+	every := time.NewTicker(lookAgain)
 	defer every.Stop()
 	for {
 		if err := w.call(ctx, attempt); err != nil || ok {
 			return err
 		}
 		if waited := time.Since(t0); waited >= tellAt {
+			tellAt = waited + lookAgain/2
 			if text, quiet := describe(); text != "" && !quiet {
 				tellAt = waited + max(time.Second, min(waited, 10*time.Second))
 				tell(text)
 			}
 		}
 		select {
-		case <-wake:
+		case <-woken:
 		case <-every.C:
 		case <-ctx.Done():
 			return ctx.Err()
