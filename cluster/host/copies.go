@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,6 +28,7 @@ type copies struct {
 	listedIn uint64        // the timeline for which files was listed
 	listAt   time.Duration // when to list the folder again
 	lookAt   time.Duration // when to look again for files to fetch
+	wanted   wantedParts
 	fetches  map[ledger.Part]*fetch
 	busy     int               // number of fetches in progress
 	damaged  map[heldBy]string // unusable files, with the reason
@@ -47,7 +49,7 @@ type fetch struct {
 }
 
 func (h *Host) list() {
-	h.listAt, h.lookAt = h.now+listEvery, 0
+	h.listAt = h.now + listEvery
 	h.out(Out{Kind: List})
 }
 
@@ -63,8 +65,8 @@ func (h *Host) Listed(timeline uint64, files roster.Files, now time.Duration) []
 // changed finishes a call that has changed the server's files: it advertises them in a heartbeat and returns the
 // outputs.
 func (h *Host) changed() []Out {
-	if h.lookAt = 0; h.read && !h.Asleep() {
-		h.beat()
+	if h.read && !h.Asleep() {
+		h.describeSelf()
 	}
 	return h.settle()
 }
@@ -111,10 +113,31 @@ func (h *Host) copying() bool {
 
 // copy starts fetching the checkpoint files that this server should hold a copy of, the most urgent first.
 func (h *Host) copy() {
-	if h.now < h.lookAt || !h.listed || h.cfg.OneMachine || h.flags&(roster.Leaving|roster.Unfit) != 0 {
+	if !h.listed || h.cfg.OneMachine || h.flags&(roster.Leaving|roster.Unfit) != 0 {
 		return
 	}
-	h.lookAt = h.now + roster.BeatEvery
+	if h.now >= h.lookAt {
+		h.lookAt = h.now + roster.BeatEvery
+		h.refreshWanted()
+		maps.DeleteFunc(h.fetches, func(_ ledger.Part, f *fetch) bool { return !f.busy && h.now > f.again+listEvery }) // no longer needed
+	} else if !h.wanted.changed {
+		return
+	}
+	h.wanted.changed = false
+	if len(h.wanted.parts) == 0 || h.busy >= mostFetches {
+		return
+	}
+	for _, id := range h.copied() {
+		for _, p := range h.wanted.of(id) {
+			if h.busy < mostFetches && h.myCopy(p) { // The servers may have changed since the last look.
+				h.fetch(p)
+			}
+		}
+	}
+}
+
+// copied returns the checkpoints whose files should have copies now, the most urgent first.
+func (h *Host) copied() []ledger.CheckpointID {
 	checkpoints := h.pending()
 	if h.servers.Gathered(h.now) {
 		for _, id := range slices.Backward(roster.Guarded(&h.led.State)) {
@@ -125,28 +148,15 @@ func (h *Host) copy() {
 			checkpoints = append(checkpoints, h.led.Left...)
 		}
 	}
-	for _, id := range checkpoints {
-		for _, p := range h.parts(id) {
-			if h.busy < mostFetches && h.myCopy(p) {
-				h.fetch(p)
-			}
-		}
-	}
-	for p, f := range h.fetches {
-		if !f.busy && h.now > f.again+listEvery { // the file is no longer needed
-			delete(h.fetches, p)
-		}
-	}
+	return checkpoints
 }
 
 // pending returns the checkpoints that are not recorded yet and should be copied. If there are more than backlog, it
 // returns only one: the newest whose copying has begun, or else the newest complete one.
 func (h *Host) pending() (checkpoints []ledger.CheckpointID) {
-	for _, s := range h.servers.All() {
-		for _, f := range s.Files {
-			if roster.Pending(f.Cut, &h.led.State) && !slices.Contains(checkpoints, f.Cut) {
-				checkpoints = append(checkpoints, f.Cut)
-			}
+	for id := range h.servers.Checkpoints() {
+		if roster.Pending(id, &h.led.State) {
+			checkpoints = append(checkpoints, id)
 		}
 	}
 	slices.SortFunc(checkpoints, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
@@ -183,7 +193,7 @@ func (h *Host) myCopy(p ledger.Part) bool {
 	if len(holders) == 0 || slices.Contains(holders, me) {
 		return false
 	}
-	// Every server does this for every part whenever a heartbeat changes, so it stops as soon as the answer is known.
+	// Every server does this for every new file, so it stops as soon as the answer is known.
 	lacks := roster.Copies - h.staying(holders)
 	for _, s := range h.servers.All() {
 		if lacks <= 0 {
@@ -233,5 +243,6 @@ func (h *Host) Fetched(file roster.File, from string, damaged bool, err error, n
 		h.trouble = err.Error()
 		h.fetches[p] = &fetch{tries: f.tries + 1, again: now + fetchAgain, why: h.trouble}
 	}
+	h.examine(p)
 	return h.changed()
 }

@@ -4,8 +4,6 @@
 package host
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"tributary/cluster/roster"
@@ -76,6 +74,7 @@ type Host struct {
 	shards  map[int]replica // by shard
 	election
 	copies
+	heartbeats
 
 	listener     roster.Listener
 	disconnected bool // the broker was unreachable at the last tick
@@ -84,9 +83,6 @@ type Host struct {
 	wokeAt       time.Duration // when the job last woke from idle
 
 	now    time.Duration
-	seq    uint64
-	said   roster.Beat // the last heartbeat
-	saidAt time.Duration
 	calls  time.Duration // until when this server needs the other servers of a finished job
 	called time.Duration // until when another server needs this one, or files are being copied
 	audits time.Duration // until when it looks for files of a finished job that lack a copy
@@ -102,7 +98,7 @@ func New(cfg Config, now time.Duration) *Host {
 	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
 	h.listener = roster.NewListener(cfg.Echo, now)
 	h.election = election{heard: now, patience: firstPatience}
-	h.copies = copies{fetches: map[ledger.Part]*fetch{}, damaged: map[heldBy]string{}}
+	h.copies = copies{fetches: map[ledger.Part]*fetch{}, damaged: map[heldBy]string{}, wanted: wantedParts{parts: map[ledger.Part]bool{}}}
 	return h
 }
 
@@ -116,7 +112,7 @@ func (h *Host) Placement() ledger.Placement { return h.led.Or(h.cfg.Owners) }
 // does not count toward the other servers' timeouts.
 func (h *Host) enter(now time.Duration) {
 	if excused := h.listener.Advance(!h.disconnected && !h.idle, now); excused > 0 {
-		h.servers.Delay(excused)
+		h.excuse(excused, now)
 		h.heard = min(h.heard+excused, now)
 	}
 	h.now, h.outs = now, nil
@@ -171,6 +167,7 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	case m.Kind == wire.News:
 		if h.led.NoteExists(m.Seq); m.Seq >= h.led.LeadAt { // otherwise it is from a replaced coordinator
 			h.heard, h.called = now, now+time.Second
+			h.observeDigest(m)
 		}
 		if h.read && len(m.Tail) > 0 {
 			h.follow(m.Tail)
@@ -188,11 +185,8 @@ func (h *Host) observeHeartbeat(b *roster.Beat) {
 	if h.now-h.idleAt > roster.IdleGrace {
 		h.endIdle()
 	}
-	if was := h.servers.Get(b.Node); was == nil || was.Flags != b.Flags || !slices.Equal(was.Files, b.Files) {
-		h.lookAt = 0
-	}
-	if h.servers.Observe(b, h.now) {
-		h.said = roster.Beat{} // send a heartbeat now, since the new process does not know this server either
+	if h.observe(b) {
+		h.greet()
 	}
 	if b.Is(roster.Calls | roster.Copying) {
 		h.called = h.now + time.Second
@@ -237,44 +231,15 @@ func (h *Host) follow(payload []byte) {
 	}
 	if h.led.Timeline != was.Timeline || h.led.Newest() != was.Newest() {
 		h.list()
+		h.examineAllNow()
 	}
 	if h.led.LeadAt != was.LeadAt {
 		h.heard, h.said = h.now, roster.Beat{}
 	}
 	if h.led.Timeline != was.Timeline || h.led.Finished != was.Finished || h.led.Failovers != was.Failovers {
 		h.place()
+		h.wanted.outdated = true
 	}
-}
-
-// beat sends a heartbeat if one is due, or if its contents have changed.
-func (h *Host) beat() {
-	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: cmp.Or(h.unfit, h.trouble),
-		Timeline: h.listedIn, Files: h.usable(), KnowsUneven: h.asynchronous(), Abilities: ledger.AllAbilities()}
-	if h.leads {
-		b.Flags |= roster.Leads
-	}
-	if h.copying() {
-		b.Flags |= roster.Copying
-	}
-	if h.now < h.calls {
-		b.Flags |= roster.Calls
-	}
-	was := &h.said
-	same := b.Server == was.Server && b.Flags == was.Flags && b.Timeline == was.Timeline && slices.Equal(b.Files, was.Files)
-	if same && h.now-h.saidAt < roster.BeatEvery {
-		return
-	}
-	// The first heartbeat after a sleep is sent immediately, as are all heartbeats while a server of an earlier release
-	// is alive.
-	repeats := same && h.now-h.saidAt < 2*roster.BeatEvery &&
-		!slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && !s.Is(roster.Bundles) })
-	h.seq++
-	b.Seq, b.Files = h.seq, slices.Clone(b.Files)
-	h.said, h.saidAt = b, h.now
-	h.servers.Observe(&b, h.now)
-	header, payload := b.Encode(h.cfg.Job)
-	header.Submission = h.cfg.Submission
-	h.out(Out{Kind: ToServers, H: header, Tail: payload, Repeats: repeats})
 }
 
 // Offer sets the number of bytes of the server's memory that are available to this job. Heartbeats advertise it.

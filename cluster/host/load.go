@@ -98,5 +98,6 @@ func (h *Host) Read(p ledger.Part, err error, now time.Duration) []Out {
 	} else {
 		h.damaged[mine] = err.Error()
 	}
+	h.examine(p)
 	return h.changed()
 }

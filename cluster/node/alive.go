@@ -8,6 +8,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 )
 
 // aliveEvery is the interval between a shard's heartbeats.
@@ -32,12 +33,10 @@ func (b *busy) spent(now time.Duration) time.Duration {
 // sayAlive sends the shard's heartbeats to the coordinator until ctx is done. It runs separately from the shard's
 // goroutine, and each heartbeat reports how long that goroutine has been busy.
 func (d *shardDriver) sayAlive(ctx context.Context) error {
-	every := time.NewTicker(aliveEvery)
-	defer every.Stop()
 	name := d.job.rec.Name
 	for {
 		select {
-		case <-every.C:
+		case <-time.After(wake.Next(aliveEvery)): // The heartbeats of all shards then share one packet.
 			if !d.host.untilAwake(ctx) {
 				return nil
 			}

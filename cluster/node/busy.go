@@ -7,12 +7,16 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 	"tributary/ledger"
 	"tributary/protocol"
 )
 
 // largeShard is the number of parameters from which a shard's updates and checkpoints can outlast a worker's patience.
 const largeShard = 1 << 20
+
+// inUseFor is how long after its last message a large shard assumes that workers may be waiting for it.
+const inUseFor = 2 * time.Second
 
 // audience is a rank assignment, for goroutines other than the shard's.
 type audience struct {
@@ -36,20 +40,27 @@ func (d *shardDriver) noteAudience(led *ledger.State) {
 	d.audience.Store(a)
 }
 
-// reassure tells the workers twice a second that the shard is alive, if it is large or has been computing for long, so
-// that they do not report a healthy server as silent. The message refuses no push, and takes the same route as the
-// shard's answers, so a broken connection is still noticed.
+// claimReassurance reports whether the calling shard is the first of this server to reassure the workers in the current
+// interval. Workers take a message of one shard for the whole server.
+func (d *hostDriver) claimReassurance() bool {
+	interval := time.Now().Round(aliveEvery).UnixNano()
+	return d.reassuredAt.Swap(interval) != interval
+}
+
+// reassure tells the workers twice a second that the shard is alive, if it is large and in use, or has been computing
+// for long, so that they do not report a healthy server as silent. The message refuses no push, and takes the same route
+// as the shard's answers, so a broken connection is still noticed.
 func (d *shardDriver) reassure(ctx context.Context) {
-	every := time.NewTicker(aliveEvery)
-	defer every.Stop()
 	pipe, name := d.job.pipe, d.job.rec.Name
 	for d.host.untilAwake(ctx) {
 		select {
-		case <-every.C:
+		case <-time.After(wake.Next(aliveEvery)):
 		case <-ctx.Done():
 			return
 		}
-		if pipe.Layout.P/d.shards < largeShard && d.busy.spent(d.now()) < aliveEvery/2 {
+		inUse := d.now()-time.Duration(d.usedAt.Load()) < inUseFor
+		mayBeSlow := inUse && pipe.Layout.P/d.shards >= largeShard || d.busy.spent(d.now()) >= aliveEvery/2
+		if !mayBeSlow || !d.host.claimReassurance() {
 			continue
 		}
 		a := d.audience.Load()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
 	"tributary/comm"
 	"tributary/comm/wire"
@@ -48,4 +49,23 @@ func TestReassure(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The large shards of a server send one message together, and none while no worker uses them.
+func TestReassureOncePerServer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		conn, host := comm.NewMemory().Connect("ps-1"), &hostDriver{}
+		defer conn.Close()
+		run := &jobRun{node: &Node{opts: Options{Data: conn}}, rec: &protocol.Job{Name: "big"},
+			pipe: &protocol.Plan{Terms: protocol.Terms{Layout: &layout.Layout{P: 8 * largeShard}}}}
+		for range 8 {
+			d := &shardDriver{loop: newLoop[shard.Out](1), host: host, shards: 8, job: run}
+			d.noteAudience(&ledger.State{Timeline: 3, Ranks: []ledger.Member{{Worker: "a"}}})
+			go d.reassure(t.Context())
+		}
+		time.Sleep(time.Minute) // virtual
+		if n := conn.Stats().MsgsOut; n == 0 || n > uint64(inUseFor/aliveEvery) {
+			t.Errorf("%d messages", n)
+		}
+	})
 }

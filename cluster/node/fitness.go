@@ -17,6 +17,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 )
 
 // A server always tries its disk, so that no new job is placed on a disk that failed while the cluster was idle. It tries
@@ -50,7 +51,7 @@ func (n *Node) watchFitness(ctx context.Context) error {
 	}
 	disk := diskTrial{try: n.tryDisk}
 	var fitness host.Fitness
-	for now := time.Duration(0); ctl.Sleep(ctx, untilNext(fitnessTick)); {
+	for now := time.Duration(0); ctl.Sleep(ctx, wake.Next(fitnessTick)); {
 		now += fitnessTick
 		writes, err := disk.tick(now)
 		fitness.SetDiskError(err)

@@ -52,6 +52,8 @@ func TestIdleServerFindsItsFailedDisk(t *testing.T) {
 		if h.submit("new", 5); slices.Contains(h.rec.Owners, "ps-1") || h.rec.Coordinator == "ps-1" {
 			t.Errorf("the job is placed on %v, and %s coordinates it", h.rec.Owners, h.rec.Coordinator)
 		}
+		synctest.Wait()
+		noError(t, os.RemoveAll(n.opts.Dir)) // The server has made it again for the label of the new job.
 		noError(t, os.Rename(n.opts.Dir+".away", n.opts.Dir))
 		h.await("the repaired server is fit", func() bool { return n.Ready() == nil })
 	})

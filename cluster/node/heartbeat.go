@@ -1,17 +1,14 @@
 package node
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"strings"
 	"sync"
 	"time"
 
 	"tributary/cluster/internal/ctl"
 	"tributary/cluster/roster"
-	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 )
 
 // A server sends one heartbeat for all its jobs, which bundles the latest state of every active job. A change of that
@@ -84,24 +81,8 @@ func (o *outbox) bundles() (payloads [][]byte, awake bool) {
 	return append(payloads, payload), len(o.latest) > 0
 }
 
-// exchangeHeartbeats sends the server's heartbeats and receives those of all servers until ctx ends.
-func (n *Node) exchangeHeartbeats(ctx context.Context) error {
-	p := peers{self: n.opts.Name, silence: map[string]time.Duration{}}
-	sub, err := n.opts.Control.Subscribe(heartbeatSubject("*"), func(subject string, m *wire.Message) {
-		defer m.Release()
-		if m.Kind != wire.Serving || m.Worker == "" || subject != heartbeatSubject(m.Worker) {
-			return
-		}
-		if gone := p.hear(m.Worker, time.Now()); len(gone) > 0 {
-			n.opts.Logger.Debug("servers are gone; checking the checkpoint copies of idle jobs", "servers", strings.Join(gone, ","))
-			signal(n.peerGone)
-		}
-		n.deliver(m.Worker, bytes.Clone(m.Tail))
-	})
-	if err != nil {
-		return fmt.Errorf("heartbeats of servers: %w", err)
-	}
-	defer sub.Unsubscribe()
+// sendHeartbeats sends the server's heartbeats until ctx ends.
+func (n *Node) sendHeartbeats(ctx context.Context) error {
 	h := wire.Header{Kind: wire.Serving, Job: "ctl", Worker: n.opts.Name}
 	for ctx.Err() == nil {
 		payloads, awake := n.outbox.bundles()
@@ -110,60 +91,13 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 				n.opts.Logger.Debug("not sent", "kind", h.Kind, "err", err)
 			}
 		}
-		if ctl.Sleep(ctx, untilNext(roster.BeatEvery)) && !awake {
+		if ctl.Sleep(ctx, wake.Next(roster.BeatEvery)) && !awake {
 			select {
 			case <-n.outbox.filled:
-			case <-time.After(untilNext(idleBeatEvery)):
+			case <-time.After(wake.Next(idleBeatEvery)):
 			case <-ctx.Done():
 			}
 		}
 	}
 	return nil
-}
-
-// deliver unpacks the heartbeat of the server named from, and passes each job's part to that job's host and coordinator
-// on this node.
-func (n *Node) deliver(from string, bundle []byte) {
-	beats, err := roster.Unbundle(bundle)
-	if err != nil {
-		n.opts.Logger.Debug("refused", "server", from, "err", err)
-	}
-	for _, m := range beats {
-		r := n.run([]byte(m.Job))
-		if r == nil || m.Worker != from || !r.sameVersion(m) {
-			continue
-		}
-		if cd := r.coordinator(); cd != nil && cd.runs.Load() {
-			cd.heartbeat("server."+from, wire.NewMessage(m.Header, m.Tail, nil))
-		}
-		if d := r.host.Load(); d != nil {
-			d.hear(comm.ServersSubject(m.Job, from), m)
-		}
-	}
-}
-
-// peers detects servers that have stopped sending heartbeats. It counts their silence only while this server receives
-// its own heartbeats, so that a broker outage does not make them look lost.
-type peers struct {
-	self    string
-	echoed  time.Time
-	silence map[string]time.Duration
-}
-
-// hear records a heartbeat from node, and returns the servers that have now been silent long enough to be considered
-// lost.
-func (p *peers) hear(node string, now time.Time) (gone []string) {
-	if node != p.self {
-		p.silence[node] = 0
-		return nil
-	}
-	worked := min(now.Sub(p.echoed), idleBeatEvery)
-	p.echoed = now
-	for node := range p.silence {
-		if p.silence[node] += worked; p.silence[node] >= goneAfter {
-			delete(p.silence, node)
-			gone = append(gone, node)
-		}
-	}
-	return gone
 }

@@ -10,8 +10,10 @@ import (
 
 	"tributary/cluster/host"
 	"tributary/cluster/internal/ctl"
+	"tributary/cluster/roster"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 	"tributary/ledger"
 	"tributary/protocol"
 )
@@ -25,6 +27,8 @@ type hostDriver struct {
 	work        sync.WaitGroup
 	stirred     chan struct{} // wakes the host of a job that has ended
 	files       *transfers
+	news        newsFeed
+	reassuredAt atomic.Int64 // see [hostDriver.claimReassurance]
 	resting     atomic.Bool  // the host's last reported value of Resting
 	unjournaled atomic.Int32 // the number of writes to the journal that have not returned
 
@@ -71,6 +75,7 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners,
 		Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true, Standby: o.Standby}, 0)
 	defer r.node.outbox.remove(d)
+	defer r.node.interest.set(d, false, false)
 	defer d.work.Wait()
 	defer d.look(func(*host.Host) { cancel() }) // under the lock, so that no task starts afterwards
 	if err := r.folder().CleanAll(); err != nil {
@@ -110,6 +115,7 @@ func (d *hostDriver) tick() error {
 	}
 	defer sub.Unsubscribe()
 	for asleep := false; ; {
+		every := tickEvery
 		d.call(func(h *host.Host, now time.Duration) []host.Out {
 			h.Offer(n.memoryFor(d.job))
 			h.SetUnfit(n.unfit())
@@ -122,9 +128,12 @@ func (d *hostDriver) tick() error {
 			}
 			d.job.measures.noteEnd(h.Ledger())
 			asleep = h.Asleep()
+			if h.Calm() {
+				every = roster.BeatEvery
+			}
 			return outs
 		})
-		if asleep || !ctl.Sleep(d.ctx, untilNext(tickEvery)) {
+		if asleep || !ctl.Sleep(d.ctx, wake.Next(every)) {
 			return nil
 		}
 	}
@@ -139,8 +148,11 @@ func (r *jobRun) sameVersion(m *wire.Message) bool {
 }
 
 func (d *hostDriver) hear(subject string, m *wire.Message) {
-	if comm.Allowed(subject, &m.Header) != nil || !d.job.sameVersion(m) ||
-		!d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Handle(m, now) }) {
+	allowed := comm.Allowed(subject, &m.Header) == nil && d.job.sameVersion(m)
+	if allowed && m.Kind != wire.Serving {
+		d.news.publish(m)
+	}
+	if !allowed || !d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Handle(m, now) }) {
 		m.Release()
 	}
 }
@@ -163,6 +175,7 @@ func (d *hostDriver) call(f func(*host.Host, time.Duration) []host.Out) bool {
 	for _, x := range f(d.h, time.Since(d.start)) {
 		d.doLocked(x)
 	}
+	d.job.node.interest.set(d, !d.h.Asleep(), d.h.NeedsRepeats())
 	if d.noteRestLocked(); d.h.Asleep() {
 		d.job.node.outbox.remove(d)
 	} else {

@@ -94,6 +94,36 @@ func TestOneHeartbeatPerServer(t *testing.T) {
 	})
 }
 
+// A server that does not coordinate receives only its own heartbeats, and one beacon for all its shards. It still
+// replaces a lost coordinator.
+func TestBeaconsReplaceHeartbeats(t *testing.T) {
+	inIdleHall(t, func(h *idleHall) {
+		h.submit("long", 1<<30)
+		conn := h.dial("w1")
+		defer conn.Close()
+		w, err := client.Join(h.t.Context(), client.Options{Conn: conn, Job: "long", Worker: "w1"})
+		noError(h.t, err)
+		defer w.Close()
+		time.Sleep(5 * time.Second) // virtual
+		leader, _ := h.coordinator()
+		for name, n := range h.nodes {
+			before := n.opts.Control.Stats().MsgsIn
+			time.Sleep(10 * time.Second)
+			const most = 4 + 5 + 2 // heartbeats, beacons and trials of the link
+			if rate := (n.opts.Control.Stats().MsgsIn - before) / 10; n != leader && rate > most {
+				h.t.Errorf("%s receives %d messages in a second, want at most %d", name, rate, most)
+			}
+		}
+		h.stops[leader.opts.Name]()
+		delete(h.stops, leader.opts.Name)
+		delete(h.nodes, leader.opts.Name)
+		time.Sleep(1200 * time.Millisecond)
+		if next, _ := h.coordinator(); next == nil {
+			h.t.Error("no server has taken over after the election timeout")
+		}
+	})
+}
+
 // Stopped and finished jobs cause no message. A stopped one still hands out its model, replaces a lost server and resumes.
 func TestEndedJobsAreSilent(t *testing.T) {
 	inIdleHall(t, func(h *idleHall) {

@@ -6,17 +6,14 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 )
 
 // tickEvery is the interval between the ticks of state machines.
 const tickEvery = 50 * time.Millisecond
 
-// untilNext returns the time until the wall clock reaches the next multiple of period. Waking a process costs more than
-// a tick or a heartbeat does, so all its state machines tick together, and the heartbeats of all servers arrive
-// together.
-func untilNext(period time.Duration) time.Duration {
-	return period - time.Duration(time.Now().UnixNano())%period
-}
+// calmAfter is the time without any input but beacons after which a loop may tick only at the interval [wake.Grid].
+const calmAfter = time.Second
 
 // machine is a state machine that a loop drives: a shard or a coordinator. It has no clock, network or disk of its own,
 // and returns its effects as outputs.
@@ -36,6 +33,8 @@ type loop[Out any] struct {
 	// rests, if set, reports whether the machine needs no ticks until its next message or call, or until stirred.
 	rests   func() bool
 	stirred chan struct{}
+	// calms, if set, reports whether the machine needs only few ticks while it has no input.
+	calms func() bool
 	// urgent, if set, holds messages that the loop delivers even while the machine is full; see [stepper].
 	urgent chan *wire.Message
 }
@@ -93,14 +92,18 @@ func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 // run drives m until ctx is done, and passes the outputs of each call to do. early, if not nil, is called before every
 // tick. Messages that remain in the inbox are dropped, and their senders retry.
 func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), early func()) error {
-	tick, stopped := time.NewTimer(untilNext(tickEvery)), false
+	tick, stopped := time.NewTimer(wake.Next(tickEvery)), false
 	defer tick.Stop()
+	var quiet time.Duration // the time since the last input, counted in ticks
 	restart := func() {
 		if stopped {
-			stopped = false
 			l.rests() // called only to advance the machine's clock
-			tick.Reset(untilNext(tickEvery))
 		}
+		if stopped || quiet >= calmAfter {
+			tick.Reset(wake.Next(tickEvery))
+		}
+		stopped = false
+		quiet = 0
 	}
 	queue, queues := m.(stepper[Out])
 	for {
@@ -120,7 +123,9 @@ func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), ear
 			restart()
 			l.busy.do(l.now, func() { do(m.Handle(x, l.now())) })
 		case x := <-inbox:
-			restart()
+			if isBeacon := x.Kind == wire.News && len(x.Tail) == 0; stopped || !isBeacon {
+				restart()
+			}
 			l.busy.do(l.now, func() { do(m.Handle(x, l.now())) })
 		case <-tick.C:
 			if early != nil {
@@ -129,7 +134,11 @@ func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), ear
 			if stopped = l.rests != nil && l.rests(); stopped {
 				continue
 			}
-			tick.Reset(untilNext(tickEvery))
+			every := tickEvery
+			if quiet += tickEvery; quiet >= calmAfter && l.calms != nil && l.calms() {
+				every = wake.Grid
+			}
+			tick.Reset(wake.Next(every))
 			l.busy.do(l.now, func() { do(m.Tick(l.now())) })
 		case f := <-l.calls:
 			restart()

@@ -26,6 +26,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/trace"
+	"tributary/internal/wake"
 	"tributary/ledger"
 	"tributary/protocol"
 )
@@ -105,6 +106,7 @@ type Node struct {
 
 	draining    draining
 	outbox      outbox
+	interest    interest
 	peerGone    chan struct{} // another server's heartbeats have ended
 	tokenOffset atomic.Uint64 // see [Node.token]
 
@@ -142,7 +144,8 @@ func NewNode(o Options) (*Node, error) {
 		o.LeaseTTL = 3 * time.Second
 	}
 	return &Node{opts: o, retell: make(chan struct{}, 1), outbox: outbox{filled: make(chan struct{}, 1)}, peerGone: make(chan struct{}, 1),
-		jobs: map[string]*jobRun{}, seals: map[string]*sealing{}, readers: readers{of: map[string]*hold{}}}, nil
+		interest: interest{needs: map[*hostDriver]bool{}, changed: make(chan struct{}, 1)},
+		jobs:     map[string]*jobRun{}, seals: map[string]*sealing{}, readers: readers{of: map[string]*hold{}}}, nil
 }
 
 // Run locks the node's folder, acquires its lease, and then runs this node's share of every job until ctx is done.
@@ -167,7 +170,8 @@ func (n *Node) Run(ctx context.Context) error {
 	n.lease.Store(n.token(lease.Revision()))
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { lease = n.keepLease(ctx, lease); return nil })
-	g.Go(func() error { return n.exchangeHeartbeats(ctx) })
+	g.Go(func() error { return n.receiveHeartbeats(ctx) })
+	g.Go(func() error { return n.sendHeartbeats(ctx) })
 	g.Go(func() error { return n.watchJobs(ctx, g) })
 	g.Go(func() error { return n.keepFirsts(ctx) })
 	if !n.opts.OneMachine { // No other server could do better.
@@ -190,7 +194,7 @@ func (n *Node) Run(ctx context.Context) error {
 // keepLease renews the node's lease until ctx is done, and returns the last lease. If the lease expires during a broker
 // outage, it acquires a new one. That is safe because fencing tokens protect the node's shards.
 func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.Lease {
-	t := time.NewTicker(n.opts.LeaseTTL / 3)
+	t := time.NewTimer(wake.Next(n.opts.LeaseTTL / 3)) // The store can write the renewals of all servers together.
 	defer t.Stop()
 	outdated := false // The value of the lease must be replaced.
 	for {
@@ -200,6 +204,7 @@ func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.L
 		case <-n.retell:
 			outdated = true
 		case <-t.C:
+			t.Reset(wake.Next(n.opts.LeaseTTL / 3))
 		}
 		if outdated {
 			_ = lease.Release(ctx) // After a failure, the next tick tries again.

@@ -146,6 +146,7 @@ func (r *jobRun) runShard(ctx context.Context, h *hostDriver, a assignment) (*le
 		loop.urgent = make(chan *wire.Message, streamInbox)
 	}
 	loop.rests = func() bool { return h.resting.Load() && d.rep.Quiet() }
+	loop.calms = func() bool { return d.rep.Peer() == "" } // Ticks also repair the stream to a backup.
 	defer r.drives(d)()
 	if err := d.Run(ctx); !errors.Is(err, errRest) {
 		return nil, err

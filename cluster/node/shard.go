@@ -63,6 +63,7 @@ type shardDriver struct {
 	fileBytes   int64 // the size of the sections that were passed to that file
 
 	audience atomic.Pointer[audience]
+	usedAt   atomic.Int64 // when the last message other than a broadcast arrived
 
 	view    uint64   // the rank assignment for which inboxes was computed
 	inboxes []string // subjects of the workers that serve ranks
@@ -83,8 +84,10 @@ func (d *shardDriver) Run(ctx context.Context) error {
 		}
 	}()
 	serve := func() error {
-		more, err := d.serve(ctx, g)
-		subs = append(subs, more...)
+		sub, err := d.serve(ctx, g)
+		if err == nil {
+			subs = append(subs, sub)
+		}
 		return err
 	}
 	if d.rep.Role() != replica.Backup {
@@ -129,8 +132,8 @@ func (d *shardDriver) logIgnoredRates() {
 }
 
 // serve subscribes to the shard's messages and starts its heartbeats. A backup does so only when it is promoted. The
-// caller must end the subscriptions, also after an error.
-func (d *shardDriver) serve(ctx context.Context, g *errgroup.Group) (subs []comm.Subscription, err error) {
+// caller must end the subscription.
+func (d *shardDriver) serve(ctx context.Context, g *errgroup.Group) (comm.Subscription, error) {
 	o, name := &d.job.node.opts, d.job.rec.Name
 	take := func(subject string, m *wire.Message) {
 		if !d.vouched(subject, m) {
@@ -152,32 +155,26 @@ func (d *shardDriver) serve(ctx context.Context, g *errgroup.Group) (subs []comm
 		if !d.admit(m) {
 			return
 		}
+		d.usedAt.Store(int64(d.now()))
 		d.evictIfTight(m)
 		o.Trace.Note(trace.Arrived, &m.Header, len(m.Tail))
 		d.put(ctx, m)
 	}
-	type source struct {
-		conn    comm.Conn
-		subject string
-	}
-	sources := []source{{o.Data, comm.ShardAll(name, d.id)}}
-	if !d.past {
-		sources = append(sources, source{o.Control, comm.DecisionsSubject(name)})
-	}
-	for _, s := range sources {
-		sub, err := s.conn.Subscribe(s.subject, take)
-		if err != nil {
-			return subs, fmt.Errorf("shard %d: %w", d.id, err)
-		}
-		subs = append(subs, sub)
+	sub, err := o.Data.Subscribe(comm.ShardAll(name, d.id), take)
+	if err != nil {
+		return nil, fmt.Errorf("shard %d: %w", d.id, err)
 	}
 	if !d.past {
+		g.Go(d.host.news.subscribe(ctx, func(m *wire.Message) {
+			o.Trace.Note(trace.Arrived, &m.Header, len(m.Tail))
+			d.put(ctx, m)
+		}))
 		g.Go(func() error { return d.sayAlive(ctx) })
 		if d.noteAudience(d.from); d.job.pipe.Closing.Fragments == 0 { // learners do not wait for shards
 			g.Go(func() error { d.reassure(ctx); return nil })
 		}
 	}
-	return subs, nil
+	return sub, nil
 }
 
 // vouched reports whether m is allowed on its subject ([comm.Routes]). If it is not, vouched logs it and sends an error
@@ -192,9 +189,6 @@ func (d *shardDriver) vouched(subject string, m *wire.Message) bool {
 	}
 	name := d.job.rec.Name
 	d.job.log.Warn("refused", "shard", d.id, "subject", subject, "worker", m.Worker, "err", err)
-	if subject == comm.DecisionsSubject(name) {
-		return false
-	}
 	h := wire.Header{Kind: wire.Ack, Job: name, Shard: uint32(d.id), Rank: m.Rank, Step: m.Step, Chunk: m.Chunk, Code: wire.ErrForbidden, Text: err.Error()}
 	if err := d.job.node.opts.Data.Publish(comm.WorkerSubject(name, comm.Sender(subject)), &h, nil); err != nil {
 		d.job.log.Debug("not sent", "kind", h.Kind, "err", err)

@@ -45,6 +45,12 @@ const (
 // Is reports whether the flag is set.
 func (b *Beat) Is(f Flag) bool { return b.Flags&f != 0 }
 
+// Repeats reports whether b tells other servers nothing that the heartbeat was did not.
+func (b *Beat) Repeats(was *Beat) bool {
+	return b.Server == was.Server && b.Flags == was.Flags && b.Trouble == was.Trouble && b.Timeline == was.Timeline &&
+		slices.Equal(b.Files, was.Files)
+}
+
 // File is a part of a checkpoint on a server's disk.
 type File struct {
 	ledger.Part

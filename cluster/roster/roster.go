@@ -26,41 +26,67 @@ const (
 type Server struct {
 	Beat
 	Heard time.Duration
+
+	hashed uint64 // the hash of Beat
 }
 
 // Roster holds the latest heartbeat of every known server.
 type Roster struct {
-	since time.Duration
-	all   []*Server // by name
+	since   time.Duration
+	all     []*Server // by name
+	byNode  map[string]*Server
+	holders index
 	// unfitSince has, for each node whose heartbeats say that it is unfit, the time of the first of them.
 	unfitSince map[string]time.Duration
 }
 
 // New returns an empty roster that starts collecting heartbeats at now.
 func New(now time.Duration) *Roster {
-	return &Roster{since: now, unfitSince: map[string]time.Duration{}}
+	return &Roster{since: now, byNode: map[string]*Server{}, holders: index{}, unfitSince: map[string]time.Duration{}}
 }
 
-func (r *Roster) find(node string) (int, bool) {
-	return slices.BinarySearchFunc(r.all, node, func(s *Server, node string) int { return strings.Compare(s.Node, node) })
-}
+func byName(s *Server, node string) int { return strings.Compare(s.Node, node) }
 
 // Observe records a heartbeat, unless a later one from the same node is known. It reports whether this is the first
-// heartbeat of the sending process.
+// heartbeat of the sending process. The roster keeps b.Files, which must not change afterwards.
 func (r *Roster) Observe(b *Beat, now time.Duration) (first bool) {
-	i, known := r.find(b.Node)
-	if !known {
-		r.noteFitness(b, now)
-		r.all = slices.Insert(r.all, i, &Server{*b, now})
-		r.all = slices.DeleteFunc(r.all, func(s *Server) bool { return now-s.Heard > forgetAfter })
-		return true
+	s := r.byNode[b.Node]
+	first = s == nil || b.After(s.Server)
+	if s == nil {
+		r.forgetSilent(now)
+		s = r.add(b.Node)
 	}
-	s := r.all[i]
-	if first = b.After(s.Server); first || b.Server == s.Server && b.Seq >= s.Seq {
-		r.noteFitness(b, now)
-		*s = Server{*b, now}
+	if !first && (b.Server != s.Server || b.Seq < s.Seq) {
+		return false
 	}
+	if first || !b.Repeats(&s.Beat) {
+		r.noteFitness(b, now)
+		r.holders.update(s, s.Files, b.Files)
+		s.hashed = b.hash()
+	}
+	s.Beat = *b
+	s.Heard = now
 	return first
+}
+
+func (r *Roster) add(node string) *Server {
+	s := &Server{Beat: Beat{Server: ledger.Server{Node: node}}}
+	i, _ := slices.BinarySearchFunc(r.all, node, byName)
+	r.all = slices.Insert(r.all, i, s)
+	r.byNode[node] = s
+	return s
+}
+
+// forgetSilent removes the servers that have been silent for longer than forgetAfter.
+func (r *Roster) forgetSilent(now time.Duration) {
+	forgotten := func(s *Server) bool { return now-s.Heard > forgetAfter }
+	for _, s := range r.all {
+		if forgotten(s) {
+			r.holders.update(s, s.Files, nil)
+			delete(r.byNode, s.Node)
+		}
+	}
+	r.all = slices.DeleteFunc(r.all, forgotten)
 }
 
 func (r *Roster) noteFitness(b *Beat, now time.Duration) {
@@ -102,12 +128,7 @@ func (r *Roster) Delay(d time.Duration) {
 func (r *Roster) Gathered(now time.Duration) bool { return now-r.since >= Gather }
 
 // Get returns the server with the given node name, or nil if it is unknown.
-func (r *Roster) Get(node string) *Server {
-	if i, ok := r.find(node); ok {
-		return r.all[i]
-	}
-	return nil
-}
+func (r *Roster) Get(node string) *Server { return r.byNode[node] }
 
 // All returns all known servers, sorted by name. The caller must not modify them.
 func (r *Roster) All() []*Server { return r.all }
@@ -153,10 +174,13 @@ func (r *Roster) Holders(p ledger.Part, led *ledger.State, now time.Duration) []
 		}
 		want, _ = owner.Files.Seal(p)
 	}
-	return r.Names(func(s *Server) bool {
-		seal, ok := s.Files.Seal(p)
-		return ok && s.Alive(now) && (want == 0 || seal == want)
-	})
+	var names []string
+	for _, s := range r.holders[p.Cut][p.Shard] {
+		if seal, _ := s.Files.Seal(p); s.Alive(now) && (want == 0 || seal == want) {
+			names = append(names, s.Node)
+		}
+	}
+	return names
 }
 
 // Pending reports whether checkpoint id may still be recorded: it is in the current timeline and newer than the latest

@@ -151,6 +151,7 @@ func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration
 func (c *Coordinator) Tick(now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	c.wake(now)
+	c.placement.doubtServers()
 	if c.tickIdle(now) {
 		return c.outs
 	}
@@ -209,7 +210,7 @@ func (c *Coordinator) wake(now time.Duration) {
 }
 
 // sendBeacon broadcasts the coordinator's heartbeat, which carries the number of the newest decision, the step of a
-// timed checkpoint and any warnings.
+// timed checkpoint, the digest of the live servers and any warnings.
 func (c *Coordinator) sendBeacon(now time.Duration) {
 	c.beacon = now
 	h := c.header(wire.News)
@@ -220,6 +221,7 @@ func (c *Coordinator) sendBeacon(now time.Duration) {
 	}
 	h.Same = c.shards.sameData()
 	h.Step = c.timed.named
+	c.placement.servers.Digest(now).Put(&h)
 	c.output(Out{Kind: ToAll, H: h})
 }
 

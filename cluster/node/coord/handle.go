@@ -19,7 +19,8 @@ func (c *Coordinator) Handle(m *wire.Message, now time.Duration) []Out {
 		c.handle(m, now)
 	}
 	m.Release()
-	if kind != wire.Beat || c.workers.moves != moves { // a heartbeat that changes nothing needs no decision
+	routine := kind == wire.Beat || kind == wire.Alive || kind == wire.Waiting || kind == wire.Awaited
+	if !routine || c.workers.moves != moves { // A routine message makes no decision due that cannot wait for a tick.
 		c.decide(now)
 	}
 	return c.outs

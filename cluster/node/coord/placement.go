@@ -23,7 +23,8 @@ type placement struct {
 	shards *shardReports
 
 	servers    *roster.Roster
-	placed     ledger.Placement // of the current timeline, or as submitted
+	placed     ledger.Placement         // of the current timeline, or as submitted
+	byNode     map[string]*placedServer // the servers in placed
 	mixed      mixture
 	reshard    int           // requested number of shards; 0: unchanged
 	uncopied   time.Duration // since when a checkpoint has waited for a copy that no server is making; 0: none is waiting
@@ -31,8 +32,17 @@ type placement struct {
 	replacedAt map[ledger.Server]time.Duration // the last message of each restarted server of this timeline
 	stalls     int                             // failovers of stalled backups that this coordinator has applied
 
+	// intactUntil is the time until which no server is known to be gone; see [placement.broken].
+	intactUntil time.Duration
+
 	// replaceable holds, for each unfit server of this timeline, since when others could have replaced it.
 	replaceable map[string]time.Duration
+}
+
+// placedServer is the process that a placement names on one node, with the shards that it owns.
+type placedServer struct {
+	process ledger.Server
+	shards  []int
 }
 
 func newPlacement(c *core, store *proposals, shards *shardReports) *placement {
@@ -40,7 +50,18 @@ func newPlacement(c *core, store *proposals, shards *shardReports) *placement {
 }
 
 // adopt takes the servers of the shards from the decisions so far.
-func (p *placement) adopt() { p.placed = p.led.Or(p.cfg.Owners) }
+func (p *placement) adopt() {
+	p.placed = p.led.Or(p.cfg.Owners)
+	p.doubtServers()
+	p.byNode = map[string]*placedServer{}
+	for _, o := range p.placed.Servers {
+		p.byNode[o.Node] = &placedServer{process: o}
+	}
+	for k := range p.placed.Owners {
+		owner := p.byNode[p.owner(k)]
+		owner.shards = append(owner.shards, k)
+	}
+}
 
 // reset adopts the placement of a new timeline. A shard counts as heard when its server was.
 func (p *placement) reset() {

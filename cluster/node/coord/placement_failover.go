@@ -114,7 +114,7 @@ type takeover struct {
 
 // applyFailover adopts the placement of a failover, and starts to time it.
 func (p *placement) applyFailover(d *ledger.Decision) {
-	p.placed = p.led.Placement
+	p.adopt()
 	p.takeover = takeover{decision: d.N, at: p.awake}
 	if d.Failure.Cause == ledger.Stalled {
 		p.stalls++

@@ -12,11 +12,14 @@ import (
 // handleBeat records a server's heartbeat, and marks the shards that it owns as present.
 func (p *placement) handleBeat(m *wire.Message, now time.Duration) {
 	b, err := roster.Decode(&m.Header, m.Tail)
-	succeeds := func(o ledger.Server) bool { return o.Node == b.Node && o.After(b.Server) }
-	if err != nil || slices.ContainsFunc(p.placed.Servers, succeeds) {
+	placed := p.byNode[m.Worker]
+	if err != nil || placed != nil && placed.process.After(b.Server) {
 		return
 	}
 	p.noteReplaced(b)
+	if was := p.servers.Get(b.Node); was == nil || was.Server != b.Server || was.Flags != b.Flags {
+		p.doubtServers()
+	}
 	p.servers.Observe(b, now)
 	if b.Is(roster.Copying) {
 		p.endCopyWait()
@@ -24,8 +27,8 @@ func (p *placement) handleBeat(m *wire.Message, now time.Duration) {
 	if b.Node == p.mixed.server {
 		p.mixed = mixture{}
 	}
-	for k := range p.shards.all {
-		if p.owner(k) == b.Node && !p.led.Finished {
+	if placed != nil && !p.led.Finished {
+		for _, k := range placed.shards {
 			p.shards.markPresent(k, now)
 		}
 	}
@@ -88,12 +91,23 @@ func (p *placement) lost(node string, now time.Duration) bool {
 	return p.cfg.Replace > 0 && gone && (silence > p.cfg.Replace || exited)
 }
 
+// intactFor is how long the finding that no server is gone stays valid, unless a tick or a heartbeat ends it earlier.
+// Examining all servers for each message would take time that grows with the square of their number.
+const intactFor = 50 * time.Millisecond
+
+// doubtServers makes the next call of [placement.broken] examine all servers.
+func (p *placement) doubtServers() { p.intactUntil = 0 }
+
 // broken reports whether a shard has no replica left, because each of its servers has restarted or is lost. At the
 // checkpoint of a stop, where a new timeline loses nothing, any restart counts: an amendment restarts all servers.
 // A lost server may have returned during a pause of the coordinator, which therefore reads its heartbeats first.
 func (p *placement) broken(now time.Duration) bool {
+	if now < p.intactUntil {
+		return false
+	}
 	gone := func(o ledger.Server) bool { return p.restarted(o) || p.lost(o.Node, now) && !p.catchesUp(now) }
 	if !slices.ContainsFunc(p.placed.Servers, gone) {
+		p.intactUntil = now + intactFor
 		return false
 	}
 	if p.led.AtStop() && slices.ContainsFunc(p.placed.Servers, p.restarted) {

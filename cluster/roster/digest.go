@@ -1,0 +1,53 @@
+package roster
+
+import (
+	"crypto/sha256"
+	"time"
+
+	"tributary/comm/wire"
+)
+
+// If every server received every other server's heartbeats, their number would grow with the square of the servers. So
+// the coordinator's beacon carries a digest of its roster. A server whose own roster has the same digest takes the
+// beacon in place of those heartbeats.
+
+// overdueAfter is the longest silence of a live server that a digest may cover. The others must notice a failure
+// themselves, and need the rest of [SilentAfter] to receive heartbeats again.
+const overdueAfter = 2*BeatEvery + 100*time.Millisecond
+
+// hash returns a hash of what b means to other servers. It leaves out the sequence number, the memory and the abilities,
+// which either change all the time or never change within a process.
+func (b *Beat) hash() uint64 {
+	_, payload := (&Beat{Flags: b.Flags, Trouble: b.Trouble, Files: b.Files}).Encode("")
+	for _, x := range []uint64{b.Process, b.Run, b.Timeline} {
+		payload = le.AppendUint64(payload, x)
+	}
+	sum := sha256.Sum256(append(payload, b.Node...))
+	return le.Uint64(sum[:])
+}
+
+// Digest summarizes the live servers and their files.
+func (r *Roster) Digest(now time.Duration) (d wire.RosterDigest) {
+	for _, s := range r.all {
+		if s.Alive(now) {
+			d.Hash += s.hashed
+			d.Silence = max(d.Silence, now-s.Heard)
+		}
+	}
+	return d
+}
+
+// Confirm reports whether the coordinator's digest matches this roster, and no server's heartbeat is overdue. If so,
+// each live server counts as heard when the coordinator last heard the most silent one. A failed server therefore stays
+// alive no longer than it does for the coordinator.
+func (r *Roster) Confirm(d wire.RosterDigest, now time.Duration) bool {
+	if d.Silence > overdueAfter || d.Hash != r.Digest(now).Hash {
+		return false
+	}
+	for _, s := range r.all {
+		if s.Alive(now) {
+			s.Heard = max(s.Heard, now-d.Silence)
+		}
+	}
+	return true
+}
