@@ -11,6 +11,7 @@ type feature struct {
 
 // allFeatures lists the features in the order of drawing. A feature may read and overwrite what earlier ones have drawn.
 var allFeatures = []feature{
+	{"servers", (*Plan).drawManyServers},
 	{"silence", (*Plan).drawSilence},
 	{"encodings", (*Plan).drawEncodings},
 	{"rounds", (*Plan).drawRounds},

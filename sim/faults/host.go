@@ -20,7 +20,7 @@ func (s *server) doHost(outs []host.Out) {
 	for i := range outs {
 		switch o := &outs[i]; o.Kind {
 		case host.ToServers:
-			s.toServers(&o.H, o.Tail)
+			s.toServers(&o.H, o.Tail, o.Repeats)
 		case host.Recall:
 			if rec := w.stands(); s.reachesStore() {
 				s.after(w.between(0, 20*time.Millisecond), func() { s.doHost(s.host.Recalled(rec, s.clock())) })
@@ -49,14 +49,20 @@ func (s *server) doHost(outs []host.Out) {
 	}
 }
 
-// toServers sends decisions and heartbeats to the hosts, and heartbeats also to the coordinators.
-func (s *server) toServers(h *wire.Header, tail []byte) {
+// toServers sends decisions and heartbeats to the hosts, and heartbeats also to the coordinators. A heartbeat that
+// repeats the previous one reaches only its sender and the servers that have subscribed to such heartbeats.
+func (s *server) toServers(h *wire.Header, tail []byte, repeats bool) {
+	defer s.w.charge(s.w.charge(""))
+	listens := func(to *server) bool { return !repeats || to.node == s.node || to.host.NeedsRepeats() }
 	for _, n := range s.w.servers {
-		if len(n.procs) == 0 {
+		if !slices.ContainsFunc(n.procs, listens) {
 			continue
 		}
 		s.send(n.name, h, tail, false, func(m *wire.Message) {
 			for _, to := range slices.Clone(n.procs) {
+				if !listens(to) {
+					continue
+				}
 				to.hear(m, func(m *wire.Message) { to.doHost(to.host.Handle(m, to.clock())) })
 				if m.Kind == wire.Serving {
 					to.coordHears(m)

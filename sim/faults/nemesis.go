@@ -162,7 +162,7 @@ func (n *serverNode) comeBack(down time.Duration) {
 func (n *serverNode) rot() {
 	w := n.w
 	id := w.auth.led.Newest()
-	for k := range maxShards {
+	for k := range w.plan.shardSlots() {
 		f := ledger.Part{Cut: id, Shard: k}
 		if b := n.disk[f]; len(b) > 0 {
 			if _, err := w.whole(f, n); err != nil && w.counts.Wiped > 0 {

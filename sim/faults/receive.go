@@ -13,7 +13,7 @@ import (
 // differ from the run without faults.
 func (x *worker) receive(m *wire.Message, handle func(*wire.Message)) {
 	w := x.w
-	if !m.Kind.HasParams() || m.Tag != nil || len(m.Tail) == 0 || w.detours.has(shardNames[m.Shard%maxShards], x.name) || w.chance(0.1) { // Messages through the broker are not read in place.
+	if !m.Kind.HasParams() || m.Tag != nil || len(m.Tail) == 0 || w.detours.has(shardName(int(m.Shard)), x.name) || w.chance(0.1) { // Messages through the broker are not read in place.
 		handle(m)
 		return
 	}

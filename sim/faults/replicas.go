@@ -41,6 +41,7 @@ func (s *server) startShard(k int, self ledger.Server, led *ledger.State) {
 					// This backup was promoted before it got its primary's privacy noise key, which the audits need.
 					r.Shard().SetSecret(w.plan.secret())
 				}
+				defer w.charge(w.charge(""))
 				pair.handled(w, self, n, outs)
 				w.audit.shardDid(r, k, outs)
 			}}, led)

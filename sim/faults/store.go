@@ -44,7 +44,7 @@ func (w *world) drawDetours() {
 			w.detours[[2]string{server.name, worker.name}] = true
 			for k, owner := range w.owners {
 				if owner == server.name {
-					w.detours[[2]string{worker.name, shardNames[k]}], w.detours[[2]string{shardNames[k], worker.name}] = true, true
+					w.detours[[2]string{worker.name, shardName(k)}], w.detours[[2]string{shardName(k), worker.name}] = true, true
 				}
 			}
 		}

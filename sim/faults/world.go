@@ -112,6 +112,7 @@ type world struct {
 	hash  uint64
 	trace io.Writer                         // nil: no readable trace
 	watch func(from string, h *wire.Header) // if not nil, it is called for every message that is sent
+	meter meter                             // nil unless the run is measured
 
 	spec        []byte         // the job's record
 	pipe        *plan.Pipeline // the compiled job

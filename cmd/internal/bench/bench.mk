@@ -2,7 +2,7 @@
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
-.PHONY: bench-links bench-goodput bench-machines
+.PHONY: bench-links bench-goodput bench-machines bench-growth bench-launchers
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -43,6 +43,12 @@ bench-links: build ## steps and transfers on a slow link, beside DDP; needs root
 bench-machines: TURNS = 3
 bench-machines: build ## a step on 4 to 16 machines, beside DDP; needs root and make python-current; ROWS="4x4 cost spot:default" TURNS=1
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_machines.py --turns $(TURNS) $(ROWS)
+
+bench-growth: ## messages and CPU time of each of 4, 32 and 128 simulated machines; needs Linux
+	$(GO) test -run '^$$' -bench Growth -benchtime 1x -timeout 1h ./sim/faults
+
+bench-launchers: build ## start, idle time, steps and a loss with real launchers; needs root and make python-current; ROWS="4 32"
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_launchers.py $(ROWS)
 
 bench-goodput: build ## what a crash and a missing machine cost, beside torchrun; needs root and make python-current
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_goodput.py $(ROWS)
