@@ -16,7 +16,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import LONG, PS, Cluster
+from cluster import PS, Cluster
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
 from tributary.batches import Batches
@@ -329,11 +329,10 @@ class HuggingFace(unittest.TestCase):
         return transformers.LlamaForCausalLM.from_pretrained(self.dir / name)
 
     def test_two_processes_and_a_kill(self):
-        killed = self.launch("killed", "7")
-        self.assertLess(distance(killed, self.plain().model), 1e-5)
+        calm, killed = self.launch("calm"), self.launch("killed", "7")
+        self.assertLess(distance(calm, self.plain().model), 1e-5)
         self.assertTrue((self.dir / "killed" / "killed").exists())
-        if LONG:
-            self.assertEqual(distance(killed, self.launch("calm")), 0)
+        self.assertEqual(distance(killed, calm), 0)
 
 
 if __name__ == "__main__":
