@@ -277,7 +277,7 @@ class Clients(ClusterCase):
         site.result(100)
         names.update(make_client=Regression, simulate=lambda *args, **job: tributary.simulate(*args, dir=self.cluster.path("ring"), **job))
         with mock.patch.dict(os.environ, TRIBUTARY_JOB="ring"):
-            exec(nodes.replace('"nodes": 8', '"nodes": 8, "rounds": 2'), names)
+            exec(nodes, names)
         self.assert_same(names["arrays"], names["result"].arrays)
 
 
