@@ -62,6 +62,7 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 	if state := c.stop.jobState(); state != watch.Running {
 		return nil, false, fmt.Errorf("the job is %s: its shards are rebalanced whenever it starts or resumes", state)
 	}
+	c.stop.noteAwaited()
 	if c.stop.underway() || !c.placement.servers.Gathered(now) || len(c.placement.unheard(now)) > 0 {
 		return nil, false, nil
 	}
@@ -93,6 +94,7 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 		}
 		return outs, err
 	}
+	c.stop.noteAwaited()
 	if shards != len(c.shards.all) && !c.stop.underway() {
 		c.stop.requestSoon(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
 	}

@@ -33,6 +33,7 @@ type stopWait struct {
 	since   time.Duration // when the job began to wait for the step of a decided stop; 0: it does not
 	givenUp bool          // it no longer waits for its workers, and stops in place
 	asked   bool          // an operator has asked for a stop
+	awaited bool          // an operator's rebalance or change of shards waits for the stop
 	back    bool          // the operator has given up the steps since the latest checkpoint
 }
 
@@ -74,6 +75,9 @@ func (st *stopping) requestSoon(kind stopKind, why string, now time.Duration) {
 	st.request(stopRequest{kind: kind, why: why, at: at})
 	st.askHold(now)
 }
+
+// noteAwaited records that an operator's command waits for the stop that is underway, if there is one.
+func (st *stopping) noteAwaited() { st.awaited = st.underway() }
 
 // discard gives up the checkpoint that a stop or move is waiting for, if there is one.
 func (st *stopping) discard() { st.back = st.saving() }

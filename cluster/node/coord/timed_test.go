@@ -28,6 +28,31 @@ func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
 	}
 }
 
+// A move that only saves waits for a hanging worker without a limit, but a command that waits for that move must not.
+func TestCommandsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
+	for name, command := range map[string]func(*office){
+		"rebalance": func(o *office) { o.c.RequestRebalance(o.now) },
+		"shards":    func(o *office) { o.c.RequestShards(1, "", o.now) },
+	} {
+		o := running(t, func(c *Config) { c.SaveAfter = time.Minute })
+		beats := []roster.Beat{{Server: ps1}, {Server: ps2}}
+		for k := range o.c.shards.all {
+			o.c.shards.all[k].lo, o.c.shards.all[k].hi = 3, 3
+		}
+		o.serve(61*time.Second, beats...)
+		o.held(3)
+		o.serve(time.Minute, beats...)
+		if !o.c.stop.onlySaves() || o.c.stop.givenUp {
+			t.Fatalf("want a move that waits for its step, got %+v", o.last())
+		}
+		command(o)
+		o.serve(time.Second, beats...)
+		if !o.c.stop.givenUp {
+			t.Errorf("%s: the job does not stop in place", name)
+		}
+	}
+}
+
 func TestStandbyTakesShardsLast(t *testing.T) {
 	o := running(t, func(c *Config) { c.Replace = 10 * time.Second })
 	standby := roster.Beat{Server: ps3, Flags: roster.Standby}
