@@ -123,7 +123,7 @@ type siteStates struct {
 	lost   bool // An earlier process has trained for this site, and the folder has no state of it.
 }
 
-// newSiteStates returns the states of a site within the folder root. A job that is submitted anew starts without any.
+// newSiteStates returns the states of a site within the folder root. A resubmitted job starts without states.
 func newSiteStates(root, job string, submission uint64, site string, warn func(string)) *siteStates {
 	return &siteStates{folder: stateFolder(filepath.Join(root, job+"-"+submissionText(submission), site)), warn: warn}
 }
