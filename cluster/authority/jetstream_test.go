@@ -266,9 +266,13 @@ func TestJetStreamLimit(t *testing.T) {
 		cancel()
 	}
 	b.start()
-	if err := l.Renew(t.Context()); err != nil && !errors.Is(err, authority.ErrUnavailable) { // the limit is short
-		t.Errorf("Renew after the outage = %v", err)
-	}
+	poll(t, "the lease is renewed after the outage", func() bool {
+		err := l.Renew(t.Context())
+		if err != nil && !errors.Is(err, authority.ErrUnavailable) && !errors.Is(err, authority.ErrAmbiguous) {
+			t.Fatalf("Renew after the outage = %v", err)
+		}
+		return err == nil // The short limit may end an attempt before or after its request was sent.
+	})
 }
 
 func TestJetStreamClose(t *testing.T) {
