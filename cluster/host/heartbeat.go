@@ -6,39 +6,24 @@ import (
 	"time"
 
 	"tributary/cluster/roster"
-	"tributary/comm/wire"
 	"tributary/ledger"
 )
 
-// confirmedFor is how long a beacon that matches the host's roster replaces the other servers' repeated heartbeats.
-const confirmedFor = 500 * time.Millisecond
-
-// heartbeats holds what a host has told the other servers, and whether it needs to hear from them.
+// heartbeats holds what a host has told the other servers.
 type heartbeats struct {
 	seq    uint64
 	said   roster.Beat // the last heartbeat
 	saidAt time.Duration
 
-	greetAfter     time.Duration // the earliest time for another extra heartbeat to a new process
-	confirmedUntil time.Duration // until when the coordinator's beacon replaces repeated heartbeats
+	greetAfter time.Duration // the earliest time for another extra heartbeat to a new process
+	slept      bool          // The host has been asleep since its last heartbeat.
 }
-
-// NeedsRepeats reports whether the host, or its coordinator, needs the other servers' unchanged heartbeats; see
-// [Out.Repeats]. It always needs its own, and all that announce a change.
-func (h *Host) NeedsRepeats() bool { return h.leads || h.now >= h.confirmedUntil }
 
 // Calm reports whether the next tick can wait for [roster.BeatEvery], because no timeout can expire before that.
 func (h *Host) Calm() bool {
 	self := h.servers.Get(h.cfg.Self.Node)
 	announced := self != nil && self.Repeats(&h.said)
 	return announced && h.confirmedUntil-h.now >= roster.BeatEvery && !h.led.Behind() && h.flags&roster.Leaving == 0
-}
-
-// observeDigest compares the roster with the digest in the coordinator's message m, if that has one.
-func (h *Host) observeDigest(m *wire.Message) {
-	if d, ok := wire.RosterDigestOf(&m.Header); ok && h.servers.Confirm(d, h.now) {
-		h.confirmedUntil = h.now + confirmedFor
-	}
 }
 
 // greet sends a heartbeat early for a new process, which does not know this server. If many processes start together,
@@ -81,8 +66,9 @@ func (h *Host) beat() {
 	}
 	// The first heartbeat after a sleep is sent immediately, as are all heartbeats while a server of an earlier release
 	// is alive.
-	repeats := same && h.now-h.saidAt < 2*roster.BeatEvery &&
+	repeats := same && !h.slept &&
 		!slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && !s.Is(roster.Bundles) })
+	h.slept = false
 	h.seq++
 	b.Seq = h.seq
 	h.said, h.saidAt = b, h.now

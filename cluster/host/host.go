@@ -75,6 +75,7 @@ type Host struct {
 	election
 	copies
 	heartbeats
+	beacons
 
 	listener     roster.Listener
 	disconnected bool // the broker was unreachable at the last tick
@@ -97,6 +98,7 @@ func New(cfg Config, now time.Duration) *Host {
 	}
 	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
 	h.listener = roster.NewListener(cfg.Echo, now)
+	h.beacons = beacons{listensSince: now}
 	h.election = election{heard: now, patience: firstPatience}
 	h.copies = copies{fetches: map[ledger.Part]*fetch{}, damaged: map[heldBy]string{}, wanted: wantedParts{parts: map[ledger.Part]bool{}}}
 	return h
@@ -115,6 +117,7 @@ func (h *Host) enter(now time.Duration) {
 		h.excuse(excused, now)
 		h.heard = min(h.heard+excused, now)
 	}
+	h.passUnheard(now)
 	h.now, h.outs = now, nil
 }
 
@@ -150,7 +153,9 @@ func (h *Host) settle() []Out {
 	if h.copying() {
 		h.called = max(h.called, h.now+time.Second)
 	}
-	if !h.Asleep() {
+	if h.Asleep() {
+		h.slept = true
+	} else {
 		h.beat()
 	}
 	return h.outs

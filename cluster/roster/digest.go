@@ -51,3 +51,34 @@ func (r *Roster) Confirm(d wire.RosterDigest, now time.Duration) bool {
 	}
 	return true
 }
+
+// Reconcile reports whether the coordinator's digest matches this roster, overdue heartbeats or not. If they differ only
+// in whether one server is alive, the roster takes the coordinator's view and then matches. A server that was heard a
+// moment ago stays alive, because the digest may be older than that.
+func (r *Roster) Reconcile(d wire.RosterDigest, now time.Duration) bool {
+	own := r.Digest(now).Hash
+	if own == d.Hash {
+		return true
+	}
+	for _, s := range r.all {
+		switch {
+		case s.Alive(now) && own-s.hashed == d.Hash && now-s.Heard >= overdueAfter:
+			s.Heard = now - SilentAfter - 1
+			return true
+		case !s.Alive(now) && own+s.hashed == d.Hash:
+			s.Heard = now - overdueAfter
+			return true
+		}
+	}
+	return false
+}
+
+// KeepAlive keeps the servers that were alive at the time was from falling silent by now, except for the named one. The
+// caller does not listen to their heartbeats.
+func (r *Roster) KeepAlive(except string, was, now time.Duration) {
+	for _, s := range r.all {
+		if s.Alive(was) && s.Node != except {
+			s.Heard = max(s.Heard, now-overdueAfter)
+		}
+	}
+}
