@@ -45,6 +45,17 @@ func TestLoadingServersAreAskedOnceWithGrowingDelay(t *testing.T) {
 	x.wantAsked(wire.Where, 2)
 }
 
+func TestAnswersPostponeTheRepetition(t *testing.T) {
+	x := newScript(t, nil).member(0).onTwoServers()
+	h := x.wantAsked(wire.Where, 0, 1, 2)[0]
+	x.tick(retry / 2)
+	x.fromShard(0, wire.Header{Kind: wire.Here, View: h.View, Seq: h.Seq}, nil)
+	x.tick(retry / 2)
+	x.wantAsked(wire.Where)
+	x.tick(retry / 2)
+	x.wantAsked(wire.Where, 1, 2)
+}
+
 func TestOnlyLossWidensTheProbesOfADownload(t *testing.T) {
 	x := newScript(t, nil).member(0).onTwoServers()
 	x.here(0)

@@ -153,7 +153,7 @@ func (rs *rankSet) askWhere() {
 			r.wait = 0
 		}
 		r.asked = rs.now
-		r.wait = min(max(rs.cfg.Retry, r.wait+r.wait/8), maxBackoff*rs.cfg.Retry)
+		r.wait = min(max(rs.shortestWait(), r.wait+r.wait/8), maxBackoff*rs.cfg.Retry)
 		r.probed = sample{}
 		for k := range rs.ranges {
 			if !r.heard[k] && (first || r.probed.admits(rs.core, k)) {
@@ -161,6 +161,12 @@ func (rs *rankSet) askWhere() {
 			}
 		}
 	}
+}
+
+// shortestWait returns the shortest delay between two repetitions of askWhere. It grows with the servers, because these
+// queries pass through the brokers until the direct connections exist.
+func (rs *rankSet) shortestWait() time.Duration {
+	return rs.cfg.Retry * time.Duration(max(1, len(rs.led.Servers)/4))
 }
 
 func (rs *rankSet) sendWhere(r *rankState, shard int) {
@@ -179,7 +185,8 @@ func (rs *rankSet) collectHere(m *wire.Message) *rankState {
 	r.needs[m.Shard] = m.Step
 	r.prefixes = r.prefixes && wire.AbilitiesOf(&m.Header).Prefixes
 	r.left--
-	r.wait = min(r.wait, rs.cfg.Retry) // The other shards are probably ready soon.
+	r.asked = rs.now                   // While answers arrive, a repetition would only delay the rest.
+	r.wait = min(r.wait, rs.shortestWait()) // The other shards are probably ready soon.
 	for _, k := range r.probed.expand(rs.core, int(m.Shard)) {
 		if !r.heard[k] {
 			rs.sendWhere(r, k)
