@@ -33,36 +33,65 @@ func (r Reach) missing() int { return max(0, r.Size-1-len(r.Peers)) }
 // BrokerReach returns the report of the broker to which nc is connected. It returns the zero value if that broker is in
 // no cluster, or does not answer, as an older or plain NATS server does not.
 func BrokerReach(ctx context.Context, nc *nats.Conn) Reach {
-	if nc.ConnectedClusterName() == "" {
-		return Reach{}
-	}
-	return AskReach(ctx, nc, nc.ConnectedServerName())
+	asker := reachAsker{nc: nc}
+	defer asker.close()
+	return asker.askOwn(ctx)
 }
 
 // AskReach returns the report of the broker with the given name, or the zero value if it does not answer.
 func AskReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
-	if ValidToken(broker) != nil {
+	asker := reachAsker{nc: nc}
+	defer asker.close()
+	return asker.ask(ctx, broker)
+}
+
+// reachAsker asks brokers for their reports. It keeps its subscription between answered questions, because a broker
+// tells all others of each new one.
+type reachAsker struct {
+	nc      *nats.Conn
+	sub     *nats.Subscription // nil until a question needs it
+	answers chan *nats.Msg
+}
+
+func (a *reachAsker) askOwn(ctx context.Context) Reach {
+	if a.nc.ConnectedClusterName() == "" {
+		return Reach{}
+	}
+	return a.ask(ctx, a.nc.ConnectedServerName())
+}
+
+func (a *reachAsker) ask(ctx context.Context, broker string) Reach {
+	if ValidToken(broker) != nil || a.subscribe() != nil || a.nc.PublishRequest(ReachPrefix+broker, a.sub.Subject, nil) != nil {
 		return Reach{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, troubleWait)
 	defer cancel()
-	answer := make(chan *nats.Msg, 1) // SubscribeSync would allocate a queue of 512 KiB.
-	sub, err := nc.ChanSubscribe(ReachReplyPrefix+rand.Text(), answer)
-	if err != nil {
-		return Reach{}
-	}
-	defer sub.Unsubscribe() // fails only when the connection has ended
-	if nc.PublishRequest(ReachPrefix+broker, sub.Subject, nil) != nil {
-		return Reach{}
-	}
 	select {
-	case m := <-answer:
+	case m := <-a.answers:
 		if r := (Reach{}); json.Unmarshal(m.Data, &r) == nil {
 			return r
 		}
 	case <-ctx.Done():
 	}
+	a.close() // A late answer must not be taken for that to the next question.
 	return Reach{}
+}
+
+func (a *reachAsker) subscribe() (err error) {
+	if a.sub != nil && len(a.answers) == 0 { // Two brokers with one name would have left a second answer.
+		return nil
+	}
+	a.close()
+	a.answers = make(chan *nats.Msg, 1) // SubscribeSync would allocate a queue of 512 KiB.
+	a.sub, err = a.nc.ChanSubscribe(ReachReplyPrefix+rand.Text(), a.answers)
+	return err
+}
+
+func (a *reachAsker) close() {
+	if a.sub != nil {
+		a.sub.Unsubscribe() // fails only when the connection has ended
+		a.sub = nil
+	}
 }
 
 // MissingRoutes asks nc's broker and its peers for their routes. It describes those that are missing, or returns "".

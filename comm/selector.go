@@ -24,6 +24,7 @@ const (
 type selector struct {
 	nc      *nats.Conn
 	options nats.Options // those of nc before it had handlers
+	asker   reachAsker
 	dialer  *redialer
 	log     *slog.Logger
 	known   []string // URLs of the brokers; nats.go forgets those to which its broker has lost the route
@@ -44,6 +45,7 @@ func (s *selector) settle(ctx context.Context) {
 
 // run moves the connection whenever its broker lacks routes and another one has more, until ctx ends.
 func (s *selector) run(ctx context.Context) {
+	defer s.asker.close()
 	var last Reach
 	for repeats := 0; sleep(ctx, reachEvery); repeats++ {
 		own := s.ask(ctx)
@@ -65,7 +67,7 @@ func (s *selector) run(ctx context.Context) {
 // ask returns the report of the connection's broker, and updates the list of known brokers.
 func (s *selector) ask(ctx context.Context) Reach {
 	before := s.nc.Servers()
-	own := BrokerReach(ctx, s.nc)
+	own := s.asker.askOwn(ctx)
 	if own.Size > 0 && own.missing() == 0 {
 		s.known = nil // Any other address is out of date.
 	}

@@ -65,7 +65,11 @@ func (w *watchdog) run(closed <-chan struct{}) {
 		if w.alone(s) && time.Duration(w.dialer.stalled.Load()) < probeAfter {
 			quiet -= min(20*time.Duration(w.delay.Load()), maxSlack)
 		}
-		if quiet >= pingAfter-watchEvery/2 {
+		pingAt := pingAfter
+		if !w.alone(s) {
+			pingAt = reachEvery // The selector's question is due before that, and serves as a ping.
+		}
+		if quiet >= pingAt-watchEvery/2 {
 			w.ping()
 		}
 		if w.dialer.silent() && w.alone(s) {
