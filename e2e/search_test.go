@@ -30,8 +30,8 @@ func TestSearchSurvivesKills(t *testing.T) {
 	}
 	for name, command := range commands {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() || name != "config" && !tier.IsLong() {
-				t.Skip("NOT RUN: TRIBUTARY_LONG=1 runs it")
+			if testing.Short() || name != "config" {
+				tier.Long(t)
 			}
 			args := strings.Fields(command + " --set workers=2 --set servers=1 --dir")
 			calm, dir := filepath.Join(t.TempDir(), "run"), filepath.Join(t.TempDir(), "run")
