@@ -6,6 +6,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/wake"
 )
 
 // heartbeat holds the content of the worker's heartbeats. The session's goroutine sets it and another goroutine sends
@@ -52,7 +53,7 @@ func (w *Worker) beat() {
 			}
 		}
 		select {
-		case <-time.After(every):
+		case <-wake.After(every):
 		case <-w.quit:
 			return
 		}

@@ -55,7 +55,7 @@ var always = func() chan struct{} {
 }()
 
 func newLoop[Out any](inbox int) *loop[Out] {
-	return &loop[Out]{start: time.Now(), inbox: make(chan *wire.Message, inbox), calls: make(chan func() []Out, 64), stirred: make(chan struct{}, 1)}
+	return &loop[Out]{start: wake.Last(aliveEvery), inbox: make(chan *wire.Message, inbox), calls: make(chan func() []Out, 64), stirred: make(chan struct{}, 1)}
 }
 
 func (l *loop[Out]) now() time.Duration { return time.Since(l.start) }

@@ -26,3 +26,10 @@ func After(d time.Duration) <-chan time.Time { return time.After(Align(d)) }
 func Next(period time.Duration) time.Duration {
 	return period - time.Duration(time.Now().UnixNano())%period
 }
+
+// Last returns the latest time at which the wall clock was at a multiple of period. A state machine whose clock starts
+// there can align its timers without knowing the wall clock.
+func Last(period time.Duration) time.Time {
+	now := time.Now()
+	return now.Add(-time.Duration(now.UnixNano()) % period)
+}

@@ -16,6 +16,9 @@ func TestTimersExpireTogether(t *testing.T) {
 			if d < Grid && aligned != d || d >= Grid && (!onGrid || (aligned-d).Abs() > Grid/2) {
 				t.Errorf("%v is aligned to %v", d, aligned)
 			}
+			if last := Last(d); time.Until(last.Add(d)) != Next(d) {
+				t.Errorf("the last multiple of %v was %v ago", d, time.Since(last))
+			}
 			if next := Next(d); next <= 0 || next > d || time.Now().Add(next).UnixNano()%int64(d) != 0 {
 				t.Errorf("the next multiple of %v is in %v", d, next)
 			}

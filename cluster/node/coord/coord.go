@@ -166,8 +166,8 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	}
 	c.store.observe(c.workers.incarnations(), len(c.workers.enlist) > 0, now)
 	// The interval grows with the workers, because the broker writes each heartbeat to all of them.
-	interval := time.Duration(min(max(200, len(c.workers.order)), 400)) * time.Millisecond
-	if now-c.beacon >= interval || c.beacon == 0 {
+	interval := time.Duration(min(max(250, len(c.workers.order)), 400)) * time.Millisecond
+	if now/interval != c.beacon/interval || c.beacon == 0 { // The receivers' own timers wake them at these times.
 		c.sendBeacon(now)
 	}
 	if c.disconnectedAt == 0 && c.active() && c.stop.jobState() != watch.Stopped {

@@ -14,6 +14,7 @@ import (
 	"tributary/cluster/host"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
+	"tributary/internal/wake"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -146,7 +147,7 @@ const (
 func (m *listed) followJobs(ctx context.Context) error {
 	marks := map[string]watch.Mark{}
 	waits := map[string]string{}
-	for admin.Sleep(ctx, time.Second) {
+	for admin.Sleep(ctx, wake.Align(time.Second)) {
 		status := m.peers.Status()
 		if status.Duty != machines.Work || status.View.Any(machines.State.Ends) {
 			continue
@@ -185,7 +186,7 @@ func (m *listed) shareLack(lacks bool) {
 
 // offerFiles gives the server the files of other places in its run's folder whenever a job lacks some, until ctx ends.
 func (m *listed) offerFiles(ctx context.Context) error {
-	for warned := false; admin.Sleep(ctx, time.Second); {
+	for warned := false; admin.Sleep(ctx, wake.Align(time.Second)); {
 		v := m.peers.View()
 		if !v.Any(lacksParts) {
 			continue

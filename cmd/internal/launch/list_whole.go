@@ -20,6 +20,7 @@ import (
 	"tributary/cmd/internal/machines"
 	"tributary/comm"
 	"tributary/internal/shell"
+	"tributary/internal/wake"
 	"tributary/job/plan"
 	"tributary/measure"
 )
@@ -75,7 +76,7 @@ func (k *wholeKeeper) announce(name string, step uint64) {
 func (k *wholeKeeper) run(ctx context.Context) error {
 	ctx, done := k.m.while(ctx, machines.Work)
 	defer done()
-	for admin.Sleep(ctx, 2*time.Second) {
+	for admin.Sleep(ctx, wake.Align(2*time.Second)) {
 		k.keep(ctx, time.Now(), func(string) {})
 	}
 	return nil

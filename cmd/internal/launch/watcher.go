@@ -15,6 +15,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/follow"
+	"tributary/internal/wake"
 	"tributary/watch"
 )
 
@@ -77,13 +78,13 @@ func (d *lasting) look(holds bool, first time.Duration) bool {
 // run watches until ctx ends.
 func (w *watcher) run(ctx context.Context) {
 	go func() {
-		for admin.Sleep(ctx, askEvery) {
+		for admin.Sleep(ctx, wake.Align(askEvery)) {
 			if w.l.watchesAll() {
 				w.countAllTimeouts(ctx)
 			}
 		}
 	}()
-	for admin.Sleep(ctx, watchEvery) {
+	for admin.Sleep(ctx, wake.Align(watchEvery)) {
 		w.remindOfProcesses()
 		w.checkBroker(w.l.cluster.link.NATS().IsConnected())
 	}

@@ -70,7 +70,7 @@ type agreement struct {
 	hadMajority time.Duration
 }
 
-const tickEvery = 200 * time.Millisecond
+const tickEvery = 250 * time.Millisecond
 
 // newAgreement returns the agreement of a launcher whose state has its flags, its folder and the time of its start.
 func newAgreement(cfg Config, own State) *agreement {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/internal/wake"
 )
 
 // Peers connects a launcher's [agreement] to the network and the clock.
@@ -140,17 +141,19 @@ func (p *Peers) tickSoon() {
 
 // keepTicking ticks the agreement until the exchange ends.
 func (p *Peers) keepTicking() {
-	ticker := time.NewTicker(tickEvery)
+	ticker := time.NewTimer(wake.Next(tickEvery))
 	defer ticker.Stop()
 	batch := time.Duration(len(p.machine.List)) * time.Millisecond / 2 // One message carries the changes of that time.
-	for ticks, notify := 0, true; admin.Sleep(p.life, batch); {
+	for ticks, notify := 0, true; p.life.Err() == nil; {
 		for _, line := range p.tick(notify) {
 			p.say("%s", line)
 		}
 		select {
 		case <-p.wake:
 			notify = true
+			admin.Sleep(p.life, batch)
 		case <-ticker.C:
+			ticker.Reset(wake.Next(tickEvery))
 			ticks++
 			notify = ticks%int(time.Second/tickEvery) == 0
 		case <-p.life.Done():
