@@ -140,6 +140,9 @@ const MadeLonger = "it was made longer"
 
 // IsCurrent reports whether the status comes from a coordinator that has restarted with the record rec, or a later one.
 func IsCurrent(s *watch.Status, rec *job.Record) bool {
+	if s.Amendments == nil && s.State == watch.Waiting && len(s.Shards) == 0 {
+		return false // The coordinator has not read the job's decisions yet, so the job may have ended.
+	}
 	if s.Amendments == nil { // an earlier release
 		return s.Steps == rec.Spec.StepCount()
 	}
