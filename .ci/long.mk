@@ -1,5 +1,6 @@
 # The stages of make test-long, which run each remaining test once, and those of make test-soak, which repeat tests.
 # Each is a target that can run alone. The Makefile includes this file, and .ci/run reads the names of the stages from it.
+# It runs the long stages from both ends of their list at once: the first ones mostly wait, and the last ones compute.
 
 LONG_STAGES := $(shell grep -o "^long-[a-z0-9-]*" .ci/long.mk)
 SOAK_STAGES := $(shell grep -o "^soak-[a-z0-9-]*" .ci/long.mk)
@@ -8,7 +9,7 @@ SOAK_TEST = TRIBUTARY_SOAK=1 $(PLAIN) $(TEST) -count=1 -timeout 5h
 .PHONY: test-long test-soak test-race python-newest rclone $(LONG_STAGES) $(SOAK_STAGES)
 
 test-long: ## all targets that begin with long-, except those that have passed with the same files
-	@.ci/run --resume $(LONG_STAGES)
+	@.ci/run --resume --two-at-once $(LONG_STAGES)
 
 test-soak: ## all targets that begin with soak-, for hours
 	@.ci/run $(SOAK_STAGES)
@@ -16,27 +17,13 @@ test-soak: ## all targets that begin with soak-, for hours
 test-race: ## all long Go tests with the race detector
 	TRIBUTARY_LONG=1 $(GO) test -race -timeout 180m ./...
 
-long-libraries: ## the packages that no other stage has
-	$(LONG_TEST) $(filter-out $(addprefix tributary/,sim/% worker cluster/% comm comm/% cmd/% examples/% e2e e2e/%),$(PACKAGES))
-
-long-simulations: ## the simulations, with planted faults
-	$(LONG_TEST) ./sim/...
-
-long-worker: ## every objective on the built-in worker, with planted faults
-	$(LONG_TEST) ./worker
-
-long-cluster: ## brokers, connections and servers
-	$(LONG_TEST) ./cluster/... ./comm/...
-
-long-commands: ## commands, examples, and the advice in messages
-	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
-
 # Each subject lists the beginnings of the names of its files in e2e. e2e_tests turns such a list into a pattern of tests.
 E2E_NETWORK = broker busy_route gossip hostile keys partition proxy refusals silent unreachable
 E2E_FAILURES = damage drain failover full kill replicas stop unfit
 E2E_STORAGE = backup export first initial released restore table unpack upgrade
 E2E_TRAINING = clients decentralized federated matrix policies privacy search secure tune
-e2e_tests = '^($(shell awk -F '[^A-Za-z0-9_]' '/^func Test/ { print $$2 }' $(1:%=e2e/%*_test.go) | paste -sd '|' -))$$'
+# .ci/run has run the whole of a file that does not mention the tier.
+e2e_tests = '^($(shell grep -lF tier. $(1:%=e2e/%*_test.go) | xargs awk -F '[^A-Za-z0-9_]' '/^func Test/ { print $$2 }' | paste -sd '|' -))$$'
 
 RCLONE_ENV ?= $(dir $(CURRENT_ENV))rclone
 
@@ -57,7 +44,7 @@ long-e2e-training: ## real processes: the results of each kind of job
 	$(LONG_TEST) -run $(call e2e_tests,$(E2E_TRAINING)) ./e2e
 
 long-e2e-commands: ## real processes: commands, large clusters, and all other tests of e2e
-	$(LONG_TEST) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./e2e
+	$(LONG_TEST) -run $(call e2e_tests,*) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./e2e
 
 long-pages: ## the commands of all pages
 	TRIBUTARY_LONG=1 $(MAKE) test-pages
@@ -68,13 +55,28 @@ long-browser: ## all web pages in Chromium
 long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 	.ci/lint-kubernetes
 
+long-cluster: ## brokers, connections and servers
+	$(LONG_TEST) ./cluster/... ./comm/...
+
+long-commands: ## commands, examples, and the advice in messages
+	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
+
+long-libraries: ## the packages that no other stage has
+	$(LONG_TEST) $(filter-out $(addprefix tributary/,sim/% worker cluster/% comm comm/% cmd/% examples/% e2e e2e/%),$(PACKAGES))
+
+long-worker: ## every objective on the built-in worker, with planted faults
+	$(LONG_TEST) ./worker
+
+long-simulations: ## the simulations, with planted faults
+	$(LONG_TEST) ./sim/...
+
 PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
 # .ci/run has run the whole of a module that does not mention the long tier.
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
 LAUNCHER_MODULES = test_machines% test_launchers test_run test_shared_worker test_hangs test_drill test_last_leader
 RESEARCH_MODULES = test_paper% test_loss% test_preference_scripts test_optex test_ppo_drop
 LOOP_MODULES = test_differential test_shared_draws
-LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS)
+LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long
 
 long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next three do
 	$(LONG_PYTHON) $(filter $(LAUNCHER_MODULES),$(LONG_MODULES))

@@ -19,6 +19,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -121,7 +122,7 @@ func TestProxyWithItsOwnCertificate(t *testing.T) {
 
 // TestStoreWithoutMajority: a job that waits for the store points to tributary health, which finds the brokers to start.
 func TestStoreWithoutMajority(t *testing.T) {
-	long(t, "two of three brokers are down")
+	tier.Long(t)
 	t.Parallel()
 	c := newTrio(t, "", false)
 	r := newRigAt(t, smallJob(t, "servers=1", "workers=1"), c.urls[0])

@@ -120,7 +120,7 @@ func TestOldStore(t *testing.T) {
 
 // TestOldStoreOfThreeBrokers puts the folders of three brokers back under running servers and workers.
 func TestOldStoreOfThreeBrokers(t *testing.T) {
-	long(t, "a backup of three brokers")
+	tier.Long(t)
 	c := newTrio(t, "", false)
 	r := newRigAt(t, endless(t), strings.Join(c.urls[:], ","))
 	r.workers()
@@ -162,7 +162,7 @@ func TestOldStoreOfRun(t *testing.T) {
 
 // TestRestoreManyLargeRecords restores all jobs of a server whose records exceed the 64 MiB of one answer.
 func TestRestoreManyLargeRecords(t *testing.T) {
-	long(t, "ps restore of 70 MiB of records")
+	tier.Long(t)
 	r := newRig(t, smallJob(t, "name=small", "servers=1", "shards=1"))
 	wide := job.Default()
 	wide.Servers, wide.Shards, wide.Data, wide.Model = 1, 1, job.Data{Name: "none"}, job.Model{Kind: "tensors"}

@@ -17,6 +17,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/authority/authoritytest"
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -123,7 +124,8 @@ func (r *rig) asUndisturbed() {
 // repeats no step. All processes were told of the first broker only, which also loses its disk.
 // While all are dead, steps continue.
 func TestEachBrokerKilled(t *testing.T) {
-	long(t, "SIGKILL of each of three brokers")
+	tier.Long(t)
+	t.Parallel()
 	c := newTrio(t, "", true)
 	r := newRigAt(t, endless(t), c.urls[0])
 	r.workers()
@@ -163,7 +165,8 @@ func TestEachBrokerKilled(t *testing.T) {
 // TestConformanceUnderKills: each test of the store's conformance suite begins with the SIGKILL
 // of a broker, the leading one or a follower in turns.
 func TestConformanceUnderKills(t *testing.T) {
-	long(t, "the conformance suite while brokers are killed")
+	tier.Long(t)
+	t.Parallel()
 	c, n := newTrio(t, "", false), 0
 	authoritytest.Run(t, func(t *testing.T) authority.Authority {
 		n++
@@ -186,7 +189,7 @@ func TestConformanceUnderKills(t *testing.T) {
 // TestBrokerFigures logs how long the write of a decision takes, for docs/benchmarks.md. It judges
 // no time.
 func TestBrokerFigures(t *testing.T) {
-	long(t, "the time of a decision on one and three brokers")
+	tier.Long(t)
 	took := map[string][]time.Duration{}
 	decider := func(nc *nats.Conn) func(as string) {
 		a, err := authority.OpenJetStream(t.Context(), nc, authority.JetStreamOptions{Limit: patience})
@@ -205,11 +208,11 @@ func TestBrokerFigures(t *testing.T) {
 	r.startBroker()
 	nc := connect(t, c.urls[0])
 	one, three := decider(connect(t, r.url)), decider(nc)
-	for range 200 {
+	for range tier.Pick(20, 20, 200) {
 		one("one broker")
 		three("three brokers")
 	}
-	for range 7 {
+	for range tier.Pick(1, 1, 7) {
 		for i, who := range []string{"leader", "follower"} {
 			victim := (leader(t, nc, "tributary") + i) % 3
 			c.kill(victim)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tributary/comm/wire"
+	"tributary/internal/tier"
 	"tributary/job/jobfile"
 	"tributary/watch"
 )
@@ -20,7 +21,7 @@ import (
 // TestClientsEqualTheSimulation: twelve processes with the files of --split end with the digest of ps simulate. Three are
 // killed and replaced, and one has a network that no connection can enter.
 func TestClientsEqualTheSimulation(t *testing.T) {
-	long(t, "three jobs with twelve registered clients each")
+	tier.Long(t)
 	if !ownNetwork(t) {
 		return
 	}

@@ -16,6 +16,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/comm"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/watch"
@@ -91,11 +92,13 @@ func (r *rig) runToEnd(s *job.Spec, want watch.State) {
 	}
 }
 
-// TestIdleCost logs the broker's traffic and the CPU time of three idle servers, without jobs and with 100 stopped and 100
+// TestIdleCost logs the broker's traffic and the CPU time of three idle servers, without jobs and with many stopped and
 // finished ones, for docs/benchmarks.md. The two clusters are measured at the same time. It judges no time.
 func TestIdleCost(t *testing.T) {
-	long(t, "the cost of 200 jobs that have ended")
-	const each, atOnce, window = 100, 10, 20 * time.Second
+	tier.Long(t)
+	const atOnce = 10
+	each := tier.Pick(10, 10, 100)
+	window := tier.Pick(2*time.Second, 2*time.Second, 20*time.Second)
 	var rigs [2]*rig
 	for i := range rigs {
 		r := &rig{t: t, dir: t.TempDir(), port: "0", procs: map[string]*proc{}}
@@ -143,8 +146,9 @@ func TestIdleCost(t *testing.T) {
 // TestCostPerShard logs the servers' CPU time per shard and step for a job with 40 ranks, on 3 servers and on 30, for
 // docs/benchmarks.md. Every server has one shard of the same size. It judges no time.
 func TestCostPerShard(t *testing.T) {
-	long(t, "a job on 30 servers")
-	const window, perShard = 15 * time.Second, 4096
+	tier.Long(t)
+	const perShard = 4096
+	window := tier.Pick(2*time.Second, 2*time.Second, 15*time.Second)
 	var costs []float64
 	for _, servers := range []int{3, 30} {
 		t.Run(fmt.Sprint(servers), func(t *testing.T) {

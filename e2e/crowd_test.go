@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tributary/comm/broker"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 )
@@ -16,7 +17,7 @@ import (
 func TestManyWorkersStart(t *testing.T) {
 	t.Run("40", func(t *testing.T) { startManyWorkers(t, 40) })
 	t.Run("1000", func(t *testing.T) {
-		long(t, "a thousand workers")
+		tier.Long(t)
 		startManyWorkers(t, 1000)
 	})
 }

@@ -49,7 +49,7 @@ func eachNetwork(t *testing.T, always string, f func(t *testing.T, spec *job.Spe
 			name := rule.Name + "-" + topology
 			t.Run(name, func(t *testing.T) {
 				if name != always {
-					long(t, "all rules on all topologies")
+					tier.Long(t)
 				}
 				t.Parallel()
 				f(t, nodesJob(t, "decentralized.rule="+rule.Name, "decentralized.topology="+topology))
@@ -126,7 +126,7 @@ func TestDecentralizedDiverges(t *testing.T) {
 // TestDecentralizedTraffic measures at the broker all bytes that 16 nodes on 16 worker processes send each other under
 // dpsgd, with subjects, headers and probes, and compares them with the size of the model times the neighbours.
 func TestDecentralizedTraffic(t *testing.T) {
-	long(t, "the traffic between 16 worker processes")
+	tier.Long(t)
 	const nodes, neighbours, rounds = 16, 2, 300
 	spec := nodesJob(t, "decentralized.rule=dpsgd", fmt.Sprint("decentralized.nodes=", nodes), fmt.Sprint("workers=", nodes),
 		fmt.Sprint("decentralized.rounds=", rounds), "model={kind: mlp, hidden: [32]}", "timeouts={worker: 20s, retry: 200ms}")

@@ -10,6 +10,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/internal/tier"
 	"tributary/ledger"
 	"tributary/watch"
 )
@@ -100,7 +101,7 @@ func TestStatusCountsCopies(t *testing.T) {
 // TestBrokerUnderNewName replaces the leader of three brokers by one with another name while the others elect its
 // successor, and then follows the advice of its refusal.
 func TestBrokerUnderNewName(t *testing.T) {
-	long(t, "a replacement broker with another name")
+	tier.Long(t)
 	c := newTrio(t, "", false)
 	r := newRigAt(t, moving(t, "servers=1"), strings.Join(c.urls[:], ","))
 	lost := leader(t, r.nats, "tributary")

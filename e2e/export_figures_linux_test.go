@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"tributary/internal/tier"
 	"tributary/watch"
 )
 
@@ -44,7 +45,7 @@ func (r *rig) drained(command string, rate float64) (peak int) {
 
 // TestExportFigures prints the figures on exports in docs/reference/part-benchmarks.md, and checks those of memory.
 func TestExportFigures(t *testing.T) {
-	long(t, "exports of 100 M parameters, and the speed of a job during backups")
+	tier.Long(t)
 	trained := func(t *testing.T, params int, sets ...string) *rig {
 		r := newRig(t, set(t, vectorJob("big", params), append(sets, "servers=1")...))
 		r.procs["w"] = r.command("worker", "bench", "--job", "big", "--name", "w", "--warmup=0")
@@ -70,11 +71,11 @@ func TestExportFigures(t *testing.T) {
 			return float64(r.status().Step-step) / time.Since(began).Seconds()
 		}
 		var ratios []float64
-		for range 7 {
+		for range tier.Pick(1, 1, 7) {
 			with := speed(func() { r.drained("backup", 50e6) })
 			ratios = append(ratios, with/speed(func() { time.Sleep(2500 * time.Millisecond) }))
 		}
 		slices.Sort(ratios)
-		t.Logf("steps per second during a backup at 50 MB/s against none: median %.2f of %.2f", ratios[3], ratios)
+		t.Logf("steps per second during a backup at 50 MB/s against none: median %.2f of %.2f", ratios[len(ratios)/2], ratios)
 	})
 }

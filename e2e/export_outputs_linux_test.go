@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 	"tributary/job"
 )
 
@@ -87,7 +88,7 @@ func TestExportOutputs(t *testing.T) {
 // TestBackupToS3 pipes a backup into rclone, whose S3 server pauses until the job has removed the checkpoint. The model
 // is larger than rclone's buffers, so the backup has to wait.
 func TestBackupToS3(t *testing.T) {
-	long(t, "backups through rclone's S3 server")
+	tier.Long(t)
 	if _, err := exec.LookPath("rclone"); err != nil {
 		t.Skip("NOT RUN: rclone is missing")
 	}

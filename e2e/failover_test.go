@@ -201,7 +201,7 @@ func TestMoves(t *testing.T) {
 // TestGiveUpServer: a job that waits for ever for a lost server cannot stop, and is told to replace it. So is
 // a finished one.
 func TestGiveUpServer(t *testing.T) {
-	long(t, "timeouts.replace of a job that waits")
+	tier.Long(t)
 	r := newRig(t, moving(t, "timeouts.replace=0s"))
 	r.workers()
 	first := r.safe()
@@ -223,7 +223,7 @@ func TestGiveUpServer(t *testing.T) {
 
 // TestFinishedKeepsCopies: all servers of a finished job are lost and replaced in turn, while nobody asks for it.
 func TestFinishedKeepsCopies(t *testing.T) {
-	long(t, "copies of a finished job")
+	tier.Long(t)
 	r := newRig(t, moving(t, "steps=20", "servers=2", "shards=2"))
 	r.workers()
 	want := r.final()

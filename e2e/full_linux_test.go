@@ -137,7 +137,7 @@ func TestStopWithFullDisk(t *testing.T) {
 
 // TestForceWithFullDisk: a job that cannot save its steps moves only with --force, and then trains on.
 func TestForceWithFullDisk(t *testing.T) {
-	long(t, "drain, rebalance and resume wait for a full disk twice")
+	tier.Long(t)
 	t.Parallel()
 	for _, command := range [][]string{{"drain", "ps-1"}, {"rebalance", "moves"}, {"resume", "moves", "--shards", "3"}} {
 		t.Run(command[0], func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/tier"
 	"tributary/job/plan"
 )
 
@@ -112,7 +113,7 @@ func (k *keyed) trainWithTorch(t *testing.T) {
 // workers and a PyTorch script. One worker has a network in which it can only connect to port 443. A broker and a
 // server are killed. The network sees no name, subject or access token.
 func TestSecureCluster(t *testing.T) {
-	long(t, "a cluster with credentials files, under a packet capture")
+	tier.Long(t)
 	if !ownNetwork(t) {
 		return
 	}

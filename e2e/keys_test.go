@@ -21,6 +21,7 @@ import (
 	"tributary/comm/direct"
 	"tributary/comm/wire"
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -136,7 +137,7 @@ func TestCommandsWarnAboutTheirFile(t *testing.T) {
 // TestSwitchToKeys: a cluster with a token and a stopped job moves to credentials files. Its servers then copy
 // checkpoints directly, with access tokens.
 func TestSwitchToKeys(t *testing.T) {
-	long(t, "switching a cluster from a token to credentials files")
+	tier.Long(t)
 	port, address := ports.Free(t, 1)
 	k := newKeyed(t, moving(t, "servers=2", "shards=2", "ranks=2", "workers=2", "model={kind: mlp, hidden: [1024, 256]}", "chunk=65536",
 		"checkpoint.every=10", "timeouts.replace=0s"), address...)
@@ -160,12 +161,12 @@ func TestSwitchToKeys(t *testing.T) {
 		t.Errorf("exit code %d for the old store:\n%s", code, refused.output())
 	}
 	k.startBroker("new", "--port", strconv.Itoa(port[0]))
-	var first, later atomic.Int64
+	var addresses, pieces atomic.Int64
 	k.overhear(comm.FilesSubject(k.spec.Name, "*", "*"), func(m *wire.Message) {
-		if m.Kind == wire.Piece && m.At == 0 {
-			first.Add(1)
+		if m.Kind == wire.Address {
+			addresses.Add(1)
 		} else if m.Kind == wire.Piece {
-			later.Add(1)
+			pieces.Add(1)
 		}
 	})
 	k.server("ps-1")
@@ -179,8 +180,8 @@ func TestSwitchToKeys(t *testing.T) {
 	k.atStep(stopped + 10)
 	k.safe()
 	k.endsLikeUp()
-	if first.Load() == 0 || later.Load() > 0 {
-		t.Errorf("the broker carried %d first and %d later pieces of checkpoints, want only first ones", first.Load(), later.Load())
+	if addresses.Load() == 0 || pieces.Load() > 0 {
+		t.Errorf("the broker carried %d addresses and %d pieces of checkpoints, want only addresses", addresses.Load(), pieces.Load())
 	}
 }
 
@@ -203,7 +204,7 @@ func oneBroker(t *testing.T) (*keyed, []string) {
 // process with its file, which never gives up, receives nothing more. The log has the figures for docs/benchmarks.md.
 // TestUnconfirmed in comm/direct checks the limit of 20 s in virtual time.
 func TestRevokeWhileTraining(t *testing.T) {
-	long(t, "revocation of a worker with a direct connection")
+	tier.Long(t)
 	k, _ := oneBroker(t)
 	k.procs["b"].says("direct connection", patience)
 	var viaBroker, directly atomic.Int64 // when the last message arrived
@@ -263,7 +264,7 @@ func TestRevokeWhileTraining(t *testing.T) {
 
 // TestSilentConnections: a thousand connections that send nothing to each port are closed, and the job continues.
 func TestSilentConnections(t *testing.T) {
-	long(t, "a thousand silent connections")
+	tier.Long(t)
 	k, addresses := oneBroker(t)
 	before := k.atStep(1)
 	var all sync.WaitGroup

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"tributary/internal/tier"
 )
 
 // binDir holds the commands and nothing else, so that whatever runs from it is
@@ -164,12 +162,4 @@ func noGoroutines(before int) int {
 		fmt.Fprintln(os.Stderr, err)
 	}
 	return 1
-}
-
-// long skips a test that takes minutes, loudly.
-func long(t *testing.T, what string) {
-	t.Helper()
-	if !tier.IsLong() {
-		t.Skipf("SKIPPED, NOT TESTED: %s; set TRIBUTARY_LONG=1, or use `make test-long`", what)
-	}
 }

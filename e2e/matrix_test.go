@@ -23,7 +23,7 @@ import (
 func TestSameBits(t *testing.T) {
 	type shape struct{ shards, servers, workers int }
 	shapes := []shape{{1, 1, 4}, {7, 3, 3}}
-	if tier.IsLong() {
+	if tier.IsSoak() {
 		shapes = shapes[:1]
 		for _, shards := range []int{1, 2, 3, 7} {
 			shapes = append(shapes, shape{shards, 1, 1}, shape{shards, 3, 2})

@@ -9,13 +9,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // TestReleasedByLaterVersion builds the program with a further field in everything that is
 // stored, and one of jobs whose default is not zero. It opens the stores of released versions,
 // which lack the fields, and today's program goes on with what it stored itself.
 func TestReleasedByLaterVersion(t *testing.T) {
-	long(t, "stores that lack fields, or have more")
+	tier.Long(t)
 	const later = "later"
 	const field = "OfALaterVersion"
 	tags := "`json:\"of_a_later_version\" yaml:\"of_a_later_version\"`"

@@ -178,10 +178,13 @@ func TestFailover(t *testing.T) {
 
 // TestFailoverOfEveryJob gives each server of each kind of job SIGKILL and SIGSTOP in turn, over each kind of connection.
 func TestFailoverOfEveryJob(t *testing.T) {
-	long(t, "six failovers of six jobs, over three kinds of connection")
-	for _, x := range backedJobs {
-		for _, direct := range []string{"tcp", "shared", "off"} {
+	tier.Long(t)
+	for j, x := range backedJobs {
+		for d, direct := range []string{"tcp", "shared", "off"} {
 			t.Run(x.name+"/"+direct, func(t *testing.T) {
+				if d != j%3 { // The long tier has each job and each kind of connection, but not all pairs.
+					tier.Soak(t)
+				}
 				r, restart := newBackedRig(t, x.spec(t), direct)
 				first := r.protected()
 				for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {

@@ -100,7 +100,7 @@ func TestLostStoreAndRestart(t *testing.T) {
 // TestOneBrokerBecomesThree, and then all three stores are removed, together with one server and
 // all but the checkpoints and their marks on the others.
 func TestOneBrokerBecomesThree(t *testing.T) {
-	long(t, "ps restore on three brokers")
+	tier.Long(t)
 	r := newRig(t, endless(t))
 	r.workers()
 	r.checkpoints()

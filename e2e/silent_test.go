@@ -52,7 +52,8 @@ func TestOnlyBrokerPaused(t *testing.T) {
 
 // While one of three brokers is paused for a minute, its server moves to another and the job records checkpoints.
 func TestOneOfThreeBrokersPaused(t *testing.T) {
-	long(t, "SIGSTOP of one of three brokers for a minute")
+	tier.Long(t)
+	t.Parallel()
 	c := newTrio(t, "", false)
 	r := &rig{t: t, dir: t.TempDir(), spec: replacing(t, 10*time.Second), procs: map[string]*proc{}}
 	for i, url := range c.urls { // each server begins at its own broker, and learns of the others
@@ -81,7 +82,8 @@ func TestOneOfThreeBrokersPaused(t *testing.T) {
 
 // A server that finds one of three brokers waits for a majority as long as --wait says, here beyond the store's own limit.
 func TestWaitForMajority(t *testing.T) {
-	long(t, "a server that waits half a minute for a second broker")
+	tier.Long(t)
+	t.Parallel()
 	c := newTrio(t, "", false)
 	c.kill(1, 2)
 	serve := func(name, wait string) *proc {

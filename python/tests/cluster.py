@@ -16,7 +16,11 @@ PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), ".."
 SOAK = os.environ.get("TRIBUTARY_SOAK") == "1"
 LONG = SOAK or os.environ.get("TRIBUTARY_LONG") == "1"
 # Marks a test, or a class of tests, that only `make test-long` runs.
-long = unittest.skipUnless(LONG, "a long test, which needs TRIBUTARY_LONG=1")
+
+
+def long(test):
+    test.is_long = True
+    return unittest.skipUnless(LONG, "a long test, which needs TRIBUTARY_LONG=1")(test)
 
 
 def is_not_progress(record):

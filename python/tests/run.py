@@ -90,25 +90,35 @@ def gets_own_process(test):
     return not any(getattr(part, "__unittest_skip__", False) for part in (test, getattr(test, test._testMethodName)))
 
 
-def select_tests(name, patterns):
+def depends_on_tier(test):
+    """Returns whether a test is long, or belongs to a module that chooses its cases by the tier."""
+    module = sys.modules[type(test).__module__]
+    if hasattr(module, "LONG") or module is unittest.loader:  # The latter reports a failed import.
+        return True
+    return any(getattr(part, "is_long", False) for part in (test, getattr(test, test._testMethodName)))
+
+
+def select_tests(name, options):
     """Returns the suite that this process runs, and the names of the tests that it leaves to further processes."""
     loader = unittest.TestLoader()
-    loader.testNamePatterns = [f"*{pattern}*" for pattern in patterns] or None
+    loader.testNamePatterns = [f"*{pattern}*" for pattern in options.patterns] or None
     tests = list(each_test(loader.loadTestsFromName(name)))
+    if options.only_long:
+        tests = list(filter(depends_on_tier, tests))
     deferred = [test.id() for test in tests if len(tests) > 1 and gets_own_process(test)]
     return unittest.TestSuite(test for test in tests if test.id() not in deferred), deferred
 
 
-def run_tests(name, patterns, report):
+def run_tests(name, options, report):
     """Runs the tests of one name in this process, writes the report, and returns the exit status."""
-    suite, deferred = select_tests(name, patterns)
+    suite, deferred = select_tests(name, options)
     result = unittest.TextTestRunner(verbosity=2, resultclass=TimedResult, warnings="default").run(suite)
     skipped = [reason for _, reason in result.skipped]
     report.write_text(json.dumps({"costs": result.costs, "skipped": skipped, "deferred": deferred}))
     return 0 if result.wasSuccessful() else 1
 
 
-def start(name, patterns, folder):
+def start(name, options, folder):
     """Forks a process for the tests of one name, and returns its id. Its output and report go into the folder."""
     sys.stdout.flush()
     if pid := os.fork():
@@ -119,7 +129,7 @@ def start(name, patterns, folder):
         with open(folder / f"{name}.log", "a") as log:
             os.dup2(log.fileno(), 1)
             os.dup2(log.fileno(), 2)
-        status = run_tests(name, patterns, folder / f"{name}.json")
+        status = run_tests(name, options, folder / f"{name}.json")
         atexit._run_exitfuncs()
     except BaseException:
         traceback.print_exc()
@@ -134,7 +144,7 @@ def run_all(names, options, folder):
     while waiting or running:
         while waiting and len(running) < options.jobs:
             name = waiting.pop(0)
-            running[start(name, options.patterns, folder)] = name
+            running[start(name, options, folder)] = name
         pid, status, usage = os.wait4(-1, 0)
         if pid not in running:
             continue
@@ -153,6 +163,7 @@ def parse_arguments():
     parser.add_argument("-j", dest="jobs", type=int, default=1, help="how many processes run at a time")
     parser.add_argument("-k", dest="patterns", action="append", default=[], help="run tests whose name contains this")
     parser.add_argument("-v", dest="verbose", action="store_true", help="also print the output of tests that pass")
+    parser.add_argument("--only-long", action="store_true", help="leave out tests that are the same in the short tier")
     parser.add_argument("--costs", type=int, default=10, help="how many of the most expensive tests to list")
     return parser.parse_args()
 

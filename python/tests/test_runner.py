@@ -33,10 +33,25 @@ class Waiting(unittest.TestCase):
 class Plain(unittest.TestCase):
     def test_passes(self):
         pass
+
+class Marked(unittest.TestCase):
+    is_long = True
+
+    def test_long(self):
+        pass
 """
 
 
 class Runner(unittest.TestCase):
+    def test_only_long_keeps_marked_tests_and_failed_imports(self):
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            pathlib.Path(folder, "small.py").write_text(MODULE)
+            command = [sys.executable, pathlib.Path(__file__).resolve().with_name("run.py"), "--only-long", "small", "absent"]
+            run = subprocess.run(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder}, text=True, capture_output=True)
+        self.assertEqual(run.stderr, "FAIL: absent\n", run.stdout)
+        self.assertIn("ok   small: 1 tests", run.stdout)
+        self.assertIn("small.Marked.test_long", run.stdout)
+
     def test_side_by_side(self):
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
             pathlib.Path(folder, "small.py").write_text(MODULE)
