@@ -185,7 +185,7 @@ func (rs *rankSet) collectHere(m *wire.Message) *rankState {
 	r.needs[m.Shard] = m.Step
 	r.prefixes = r.prefixes && wire.AbilitiesOf(&m.Header).Prefixes
 	r.left--
-	r.asked = rs.now                   // While answers arrive, a repetition would only delay the rest.
+	r.asked = rs.now                        // While answers arrive, a repetition would only delay the rest.
 	r.wait = min(r.wait, rs.shortestWait()) // The other shards are probably ready soon.
 	for _, k := range r.probed.expand(rs.core, int(m.Shard)) {
 		if !r.heard[k] {
