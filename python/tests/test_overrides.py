@@ -16,7 +16,7 @@ import test_differential
 import test_run
 import test_wrap
 import tributary
-from cluster import Cluster, long
+from cluster import SOAK, Cluster, long
 from test_differential import Run
 from test_wrap import TORCH_1, Net, groups, of_class, train, train_plain
 from timm_optimizers import Lamb, Lion
@@ -166,7 +166,8 @@ class TwoProcesses(unittest.TestCase):
 
     def test_idioms_equal_torch_and_survive_a_kill(self):
         cases = dict(idioms.OF_TIMM)
-        for (name, idiom), (rule, line) in itertools.product(idioms.SCHEDULES.items(), idioms.SCHEDULED_OPTIMIZERS.items()):
+        schedules, optimizers = idioms.SCHEDULES.items(), idioms.SCHEDULED_OPTIMIZERS.items()
+        for (name, idiom), (rule, line) in itertools.product(schedules, optimizers) if SOAK else zip(schedules, itertools.cycle(optimizers)):
             if not (TORCH_1 and "cyclic" in name and "adam" in rule):  # CyclicLR of torch 1 cannot cycle betas.
                 cases[f"{name}, {rule}"] = idiom._replace(optimizer=f"{line}\n{idiom.optimizer}")
         for seed, (name, idiom) in enumerate(cases.items()):

@@ -22,10 +22,11 @@ from tributary.worker import program
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs" / "research" / "papers.md"
 LOSSES = ("loss", "preferences", "reinforcement learning")
-# The settings for a torch model, where the command on the page is for a built-in problem.
+# The settings for a torch model, where the command on the page is for a built-in problem or starts a script.
 SETTINGS = {
     "Optimistic mirror descent, exp-concave": {"optimizer.rule": "optimistic", "optimizer.hyper.mode": "exp_concave", "optimizer.project": "ball"},
     "SDAT": {"objective": "cdan", "optimizer.rule": "sam"},
+    "AceCoder": {"objective": "bradley_terry"},
     "APO": {"objective": "dpo", "optimizer.shadow": {"rate": 1, "every": 2, "extrapolate": 0.3, "reference": True}},
     "DP-FedAvg": {"privacy": {"epsilon": 2, "delta": 1e-4, "clip": 1}},
 }

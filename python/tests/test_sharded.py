@@ -3,6 +3,7 @@
 import copy
 import logging
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import tributary
 from cluster import long
 from groups import TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_of, shard, train, vector
 from test_ddp import ROOT
+from test_epochs import warnings
 from tributary.model import digest
 from tributary.sharded import site_of
 from tributary.worker import program
@@ -137,8 +139,10 @@ class Results(Workers):
             return torch.cat([vector(both), torch.stack(seen)])
 
         for job, options in ("shadow", {"settings": {"optimizer": {"shadow": {"rate": 0.25}}}}), ("averaged", {"rule": "schedule_free_adamw"}):
-            with self.assertNoLogs("tributary", "WARNING"):
+            with warnings() as lines:
                 self.assert_same(run(f"{job}-fsdp", shard, **options), run(f"{job}-ddp", torch.nn.parallel.DistributedDataParallel, **options))
+            # The check of the world size rightly names the collectives with which groups.py compares results.
+            self.assertEqual([line for line in lines if not re.search(r"4 batches.*: \S*groups.py:\d+$", line)], [])
 
     @long
     @in_group(3)

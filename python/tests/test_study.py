@@ -125,8 +125,8 @@ class Study(ClusterCase):
     def test_silence_repeats_no_round(self):
         start_worker, workers = federation.start_worker, threading.local()
 
-        def remember(flags):
-            workers.own = start_worker(flags)
+        def remember(flags, **options):
+            workers.own = start_worker(flags, **options)
             return workers.own
 
         def fall_silent(number):
