@@ -73,7 +73,7 @@ func TestReleasedByLaterVersion(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
 	}
-	t.Run("opens", func(t *testing.T) { openReleased(t, later) })
+	t.Run("opens", func(t *testing.T) { openReleased(t, later, tier.IsSoak()) })
 
 	if err := buildPlain(); err != nil {
 		t.Fatal(err)

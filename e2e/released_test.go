@@ -42,11 +42,12 @@ func TestReleased(t *testing.T) {
 	if err := buildPlain(); err != nil {
 		t.Fatal(err)
 	}
-	openReleased(t, plain)
+	openReleased(t, plain, tier.IsLong())
 }
 
-// openReleased does it with the programs in a folder below binDir.
-func openReleased(t *testing.T, bin string) {
+// openReleased does it with the programs in a folder below binDir. Without resumeAll, it trains only the jobs of
+// alwaysResumed.
+func openReleased(t *testing.T, bin string, resumeAll bool) {
 	files, err := filepath.Glob(released + "/*.tar.gz")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("stores of released versions: %v, %v", files, err)
@@ -56,7 +57,7 @@ func openReleased(t *testing.T, bin string) {
 			t.Parallel()
 			s := &stored{t: t, bin: bin, dir: t.TempDir()}
 			unpack(t, file, s.dir)
-			if !tier.IsLong() && !slices.Contains(alwaysResumed, filepath.Base(file)) {
+			if !resumeAll && !slices.Contains(alwaysResumed, filepath.Base(file)) {
 				s.reached("finished", s.model(s.serve(s.path("broker")), "finished"), exactly)
 				return
 			}
