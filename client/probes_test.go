@@ -109,3 +109,15 @@ func TestFewTicksOnlyWithoutTimers(t *testing.T) {
 		t.Error("the timers of a push and a download are misjudged")
 	}
 }
+
+func TestManyServersAreAskedLessOften(t *testing.T) {
+	x := newScript(t, nil).member(0).onTwoServers()
+	x.s.led.Servers = slices.Grow(x.s.led.Servers, 16)[:16]
+	x.wantAsked(wire.Where, 0, 1, 2)
+	x.tick(retry)
+	x.wantAsked(wire.Where, 0, 1)
+	x.tick(3 * retry)
+	x.wantAsked(wire.Where)
+	x.tick(retry)
+	x.wantAsked(wire.Where, 0, 1)
+}

@@ -1,6 +1,13 @@
 package comm
 
-import "testing"
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+)
 
 func TestDescribeMissing(t *testing.T) {
 	of := func(broker string, peers ...string) Reach { return Reach{Broker: broker, Size: 3, Peers: peers} }
@@ -13,5 +20,41 @@ func TestDescribeMissing(t *testing.T) {
 		if got := describeMissing(reports); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestReachAskerKeepsItsSubscriptionUntilAnAnswerIsMissing(t *testing.T) {
+	s, err := server.NewServer(&server.Options{DontListen: true, NoLog: true, NoSigs: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start()
+	defer s.Shutdown()
+	nc, err := nats.Connect("", nats.InProcessServer(s), nats.Timeout(time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err = nc.Subscribe(ReachPrefix+"*", func(m *nats.Msg) {
+		if m.Subject == ReachPrefix+"silent" {
+			cancel()
+			return
+		}
+		m.Respond([]byte(`{"broker":"` + m.Reply + `"}`))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	asker := reachAsker{nc: nc}
+	replySubject := func() string { return asker.ask(t.Context(), "a").Broker }
+	first := replySubject()
+	if second := replySubject(); first == "" || second != first {
+		t.Errorf("two answers came on %q and %q, want one subject", first, second)
+	}
+	asker.ask(ctx, "silent")
+	if third := replySubject(); third == "" || third == first {
+		t.Errorf("after a missing answer the subject is %q, want a new one", third)
 	}
 }
