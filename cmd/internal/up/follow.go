@@ -82,9 +82,15 @@ func (u *Runner) status() (watch.Status, error) {
 	return admin.StatusOf(ctx, u.link.NATS(), u.rec)
 }
 
-// stop stops the job with a checkpoint and saves its model.
+// hasBegun reports whether the job has a coordinator that has begun to train.
+func (u *Runner) hasBegun() bool {
+	s, err := u.status()
+	return err == nil && s.Timeline > 0
+}
+
+// stop stops the job with a checkpoint and saves its model. The job may have begun since the status s was polled.
 func (u *Runner) stop(s *watch.Status, begin time.Time) error {
-	if s.Timeline == 0 {
+	if s.Timeline == 0 && !u.hasBegun() {
 		return context.Canceled
 	}
 	u.show.Printf("stopping at the next step; a second Ctrl-C aborts")
