@@ -64,6 +64,7 @@ type Recorder struct {
 	speed     speed
 	rated     time.Time // when a rate was last written
 	dir       string
+	failing   map[*os.File]bool // whether the latest write to each file has failed
 
 	registered bool // the clients are registered, and may report metrics of their own
 }
@@ -80,6 +81,7 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 		ranks: p.Ranks, stride: max(1, p.Stride), federated: p.Federated, draws: p.Clients > 0, known: slices.Clone(p.Measures), newest: map[string]float64{}}
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
 	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
+	m.failing = map[*os.File]bool{}
 	m.bundle = max(1, p.Bundle)
 	m.last.Job, m.last.State, m.last.Steps = p.Job, watch.Waiting, p.Steps*m.stride
 	return m
@@ -120,9 +122,10 @@ func (m *Recorder) lineLocked(f *os.File, v any) {
 	if err == nil {
 		_, err = f.Write(append(b, '\n'))
 	}
-	if err != nil {
-		m.log.Warn("line lost", "file", f.Name(), "err", err)
+	if err != nil && !m.failing[f] {
+		m.log.Warn("lines are lost until this file can be written again", "file", f.Name(), "err", err)
 	}
+	m.failing[f] = err != nil
 }
 
 func (m *Recorder) metricLocked(step uint64, name string, x float64) {
