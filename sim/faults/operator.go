@@ -61,8 +61,8 @@ func (w *world) operate(commands int) {
 			w.stopAndResume(done)
 			return
 		}
-		w.command()
-		w.await(w.settled, nil, func() { w.recallWorkers(); done() })
+		completed := w.command()
+		w.await(completed, nil, func() { w.recallWorkers(); done() })
 	})
 }
 
@@ -92,8 +92,10 @@ func (w *world) recallWorkers() {
 	}
 }
 
-// command drains, restarts or kills a server, or gives the job another placement.
-func (w *world) command() {
+// command drains, restarts or kills a server, or gives the job another placement. It returns the condition under which
+// the command has completed.
+func (w *world) command() (completed func() bool) {
+	completed = w.settled
 	live := slices.DeleteFunc(slices.Clone(w.servers), func(n *serverNode) bool { return n.live() == nil })
 	switch what := w.intn(4); {
 	case len(live) == 0 || what == 0:
@@ -105,14 +107,35 @@ func (w *world) command() {
 			n.leave(true)
 		}
 	default:
-		live[w.intn(len(live))].leave(len(live) == 1 || w.chance(0.5))
+		n := live[w.intn(len(live))]
+		completed = w.completionOfLeave(n.name)
+		n.leave(len(live) == 1 || w.chance(0.5))
 	}
+	return completed
+}
+
+// saveReason is the coordinator's reason for a move that only saves a checkpoint.
+const saveReason = "checkpoint.after has passed"
+
+// completionOfLeave returns the condition under which the drain or restart of a server has completed. A server without
+// shards does not wait for a move that only saves, so that move may go on waiting for a hanging worker.
+func (w *world) completionOfLeave(server string) func() bool {
+	led := &w.auth.led
+	if led.Has(server) {
+		return w.settled
+	}
+	return func() bool { return w.settled() || w.serversAreUp() && led.Stopped && led.Reason == saveReason }
+}
+
+// serversAreUp reports whether no server is down or leaving.
+func (w *world) serversAreUp() bool {
+	return !slices.ContainsFunc(w.servers, func(n *serverNode) bool { return n.starts > 0 && (n.live() == nil || n.live().leaving) })
 }
 
 // settled reports whether no server is down or leaving, and the job has ended or runs with all its replicas healthy.
 func (w *world) settled() bool {
 	led := &w.auth.led
-	if slices.ContainsFunc(w.servers, func(n *serverNode) bool { return n.starts > 0 && (n.live() == nil || n.live().leaving) }) {
+	if !w.serversAreUp() {
 		return false
 	}
 	if w.hasEnded() {
