@@ -16,6 +16,7 @@ import (
 	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/trials"
 	"tributary/internal/shell"
+	"tributary/ledger"
 	"tributary/watch"
 )
 
@@ -82,15 +83,21 @@ func (u *Runner) status() (watch.Status, error) {
 	return admin.StatusOf(ctx, u.link.NATS(), u.rec)
 }
 
-// hasBegun reports whether the job has a coordinator that has begun to train.
-func (u *Runner) hasBegun() bool {
-	s, err := u.status()
-	return err == nil && s.Timeline > 0
+// mayHaveBegun reports whether the job may have begun to train. It is false only if the store says that it has not.
+func (u *Runner) mayHaveBegun() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	auth, err := u.link.Authority(ctx)
+	if err != nil {
+		return true
+	}
+	decided, err := admin.ReadDecided(ctx, auth, u.rec.Name, ledger.State{})
+	return err != nil || decided.Sum().Timeline > 0
 }
 
 // stop stops the job with a checkpoint and saves its model. The job may have begun since the status s was polled.
 func (u *Runner) stop(s *watch.Status, begin time.Time) error {
-	if s.Timeline == 0 && !u.hasBegun() {
+	if s.Timeline == 0 && !u.mayHaveBegun() {
 		return context.Canceled
 	}
 	u.show.Printf("stopping at the next step; a second Ctrl-C aborts")
