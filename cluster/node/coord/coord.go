@@ -236,7 +236,7 @@ func (c *Coordinator) repair(closed *ledger.Decision, now time.Duration) {
 		due = closed != nil && protocol.SendsResidual(closed.Step, 0, c.cfg.CutEvery)
 	}
 	if due && c.stop.needsRepair() && c.placement.repairObstacle(now) == "" {
-		c.stop.requestSoon(stopToRepair, repairReason, now)
+		c.stop.requestRepair(now)
 	}
 }
 

@@ -40,7 +40,7 @@ func (rp *reporter) describeBackups(s *watch.Status, now time.Duration) {
 
 // whyNoBackup explains why some shards of a job that has not ended have no backup.
 func (rp *reporter) whyNoBackup(now time.Duration) string {
-	if !rp.stop.needsRepair() {
+	if !rp.stop.trains() {
 		if rp.stop.moving() {
 			return repairReason
 		}

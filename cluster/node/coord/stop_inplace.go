@@ -57,11 +57,11 @@ func (st *stopping) givesUp(now time.Duration) bool {
 		return now-st.since > stopPatience
 	case st.led.Final && !st.asked: // The job's result depends on the step at which it finishes.
 		return false
-	case st.onlySaves() && !st.awaited: // No command waits for it, so even a long step is not computed twice.
+	case st.onlySaves() && !st.delaysRepair: // Nothing waits for it, so even a long step is not computed twice.
 		return false
 	}
 	patience := stopPatience
-	if st.repairing() {
+	if st.repairing() || st.onlySaves() {
 		patience = longStopPatience
 	}
 	return now-max(st.since, st.shards.lastAdvance()) > patience

@@ -91,6 +91,7 @@ func (st *stopping) requestStay(why string, now time.Duration) bool {
 
 // requestFinish implements [Coordinator.RequestFinish].
 func (st *stopping) requestFinish(updates uint64, now time.Duration) {
+	st.noteAwaited()
 	if !st.trains() {
 		return
 	}
@@ -110,9 +111,18 @@ func (st *stopping) moveAway(now time.Duration) {
 	}
 }
 
-// needsRepair reports whether the job is running, wants backups, and has a shard without one.
+// needsRepair reports whether the job is active, wants backups, and has a shard without one.
 func (st *stopping) needsRepair() bool {
-	return st.cfg.Backups && st.trains() && len(st.placement.unprotected()) > 0
+	return st.cfg.Backups && st.active() && len(st.placement.unprotected()) > 0
+}
+
+// requestRepair requests a move that gives shards new backups. A move that is already underway does that, too.
+func (st *stopping) requestRepair(now time.Duration) {
+	if st.underway() {
+		st.delaysRepair = true
+		return
+	}
+	st.requestSoon(stopToRepair, repairReason, now)
 }
 
 // repairing reports whether the job is stopping only to get new backups.
@@ -128,9 +138,9 @@ func (st *stopping) requestToSave(now time.Duration) {
 	}
 }
 
-// onlySaves reports whether the job is stopping only for that checkpoint.
+// onlySaves reports whether the job is stopping only for that checkpoint, and at most a repair waits for it.
 func (st *stopping) onlySaves() bool {
-	return st.currentKind() == stopToSave && len(st.placement.ownersThat(roster.Leaving)) == 0
+	return st.currentKind() == stopToSave && !st.awaited && len(st.placement.ownersThat(roster.Leaving)) == 0
 }
 
 // requestAtBudget starts to stop a job whose budget does not pay for its next round. It halts a private job whose
@@ -155,7 +165,7 @@ func (st *stopping) requestAtBudget(now time.Duration) {
 // requestWhenFull requests that stop once all shards have reached the lowest step at which one of them asks for it. No
 // shard can pass that step, so it depends neither on timing nor on the number of shards.
 func (st *stopping) requestWhenFull(now time.Duration) {
-	if len(st.cfg.Tables()) == 0 || !st.trains() {
+	if len(st.cfg.Tables()) == 0 || !st.active() {
 		return
 	}
 	at := uint64(protocol.Latest)
@@ -168,6 +178,10 @@ func (st *stopping) requestWhenFull(now time.Duration) {
 		if st.shards.all[i].lo < at {
 			return
 		}
+	}
+	if st.underway() {
+		st.noteAwaited()
+		return
 	}
 	st.request(stopRequest{kind: stopToHalt, why: st.cfg.FullReason(), at: max(st.shards.reached(), st.led.Next)})
 	st.askHold(now)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/table"
 )
 
 func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
@@ -28,13 +30,19 @@ func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
 	}
 }
 
-// A move that only saves waits for a hanging worker without a limit, but a command that waits for that move must not.
-func TestCommandsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
+// A move that only saves waits for a hanging worker without a limit, but a request that waits for that move must not.
+func TestRequestsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 	for name, command := range map[string]func(*office){
-		"rebalance": func(o *office) { o.c.RequestRebalance(o.now) },
-		"shards":    func(o *office) { o.c.RequestShards(1, "", o.now) },
+		"rebalance":   func(o *office) { o.c.RequestRebalance(o.now) },
+		"shards":      func(o *office) { o.c.RequestShards(1, "", o.now) },
+		"finish":      func(o *office) { o.c.RequestFinish(3, o.now) },
+		"stop":        func(o *office) { o.requestStop(true) },
+		"full tables": func(o *office) { o.fromShard(0, wire.Header{Kind: wire.Report, Lo: 3, Hi: 3, Free: 4}, nil) },
 	} {
-		o := running(t, func(c *Config) { c.SaveAfter = time.Minute })
+		o := running(t, func(c *Config) {
+			c.SaveAfter = time.Minute
+			c.SetTables([]table.Table{{Name: "user"}}, 1<<20)
+		})
 		beats := []roster.Beat{{Server: ps1}, {Server: ps2}}
 		for k := range o.c.shards.all {
 			o.c.shards.all[k].lo, o.c.shards.all[k].hi = 3, 3
@@ -50,6 +58,27 @@ func TestCommandsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 		if !o.c.stop.givenUp {
 			t.Errorf("%s: the job does not stop in place", name)
 		}
+	}
+}
+
+func TestRepairDoesNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
+	o := replicated(t, func(c *Config) { c.SaveAfter = time.Minute })
+	o.report(3, 3)
+	o.serve(61*time.Second, beat1, beat2)
+	o.held(3)
+	o.serve(time.Minute, beat1)
+	o.placed("ps-1 ps-1", "")
+	if !o.c.led.Stopped || !o.c.stop.onlySaves() || o.c.stop.givenUp {
+		t.Fatalf("want a move that waits for its step while no repair is possible, got %+v", o.c.stop)
+	}
+	o.serve(time.Second, beat1, restarted2)
+	if !o.c.stop.givenUp {
+		t.Fatal("the job does not stop in place")
+	}
+	o.reachStop(beat1, restarted2)
+	o.placed("ps-1 ps-2", "ps-2 ps-1")
+	if o.c.led.Base.Step != 3 {
+		t.Errorf("the job continues from step %d, want 3", o.c.led.Base.Step)
 	}
 }
 
