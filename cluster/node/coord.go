@@ -243,6 +243,8 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 			g.Go(func() error { return d.propose(ctx, &proposed) })
 		case coord.Recall:
 			g.Go(func() error { return d.recall(ctx) })
+		case coord.Recheck:
+			g.Go(func() error { d.recheck(ctx); return nil })
 		case coord.Enlist:
 			worker, nonce := x.Worker, x.Nonce
 			g.Go(func() error { d.enlist(ctx, worker, nonce); return nil })
@@ -324,6 +326,23 @@ func (d *coordDriver) recall(ctx context.Context) error {
 		return d.c.Recalled(s.Record, s.Revision, d.now())
 	})
 	return nil
+}
+
+// recheck reads the job's decision record, and passes it to the coordinator if it has further decisions.
+func (d *coordDriver) recheck(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	s, err := store.ReadDecided(limited, d.job.node.opts.Auth, d.job.rec.Name, d.job.first())
+	if err != nil || s.Record == nil || s.Last == nil {
+		return
+	}
+	d.later(ctx, func() []coord.Out {
+		if s.Last.N <= d.c.Ledger().N {
+			return nil
+		}
+		d.decided(s.Record)
+		return d.c.Recalled(s.Record, s.Revision, d.now())
+	})
 }
 
 // unstored returns a user-facing explanation of why a write to the store failed with err, or "" if the cause is

@@ -25,7 +25,7 @@ func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 }
 
 // Recalled gives the coordinator the job's current record from the store, with its revision. The driver calls it after
-// a [Recall], and when the outcome of a proposal is unknown. rec is nil if there is no record.
+// a [Recall] or a [Recheck], and when the outcome of a proposal is unknown. rec is nil if there is no record.
 func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	switch last := c.led.N; {

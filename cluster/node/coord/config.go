@@ -85,6 +85,7 @@ const (
 	NoteEvent // add Event to the job's history; the driver adds the time
 	NoteRound // Round has closed; the driver adds the time
 	Note      // log Text
+	Recheck   // like Recall, but no decision is known to be missing, so a failed or outdated read is ignored
 )
 
 // Out is an action that the coordinator requests from its driver. Kind determines which fields are set.

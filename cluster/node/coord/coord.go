@@ -40,7 +40,7 @@ type Coordinator struct {
 // nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	c := &Coordinator{core: newCore(cfg, now), idle: idleState{since: now}}
-	c.store = &proposals{core: &c.core}
+	c.store = &proposals{core: &c.core, checked: now}
 	c.workers = newWorkerSet(&c.core)
 	c.shards = &shardReports{core: &c.core}
 	c.placement = newPlacement(&c.core, c.store, c.shards)
@@ -186,6 +186,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 		c.stop.askHold(now)
 	}
 	c.decide(now)
+	c.store.recheck(now)
 	return c.outs
 }
 

@@ -18,8 +18,9 @@ type proposals struct {
 	asked     time.Duration // when pending was proposed
 	unstored  string        // why the last proposal was not stored; else empty
 	writes    storeWrites
-	inherited uint64 // number of decisions when this coordinator started
-	former    string // the leader at that time
+	checked   time.Duration // when the last decision was proposed, or the record was last rechecked
+	inherited uint64        // number of decisions when this coordinator started
+	former    string        // the leader at that time
 }
 
 // inherit records that earlier coordinators made all decisions so far.
@@ -37,6 +38,7 @@ func (p *proposals) propose(d *ledger.Decision, rec *ledger.Record, now time.Dur
 	}
 	p.pending = d
 	p.asked = now
+	p.checked = now
 	p.output(Out{Kind: Propose, Decision: d, Expect: p.revision, Tail: rec.Encode()})
 }
 
@@ -48,6 +50,18 @@ func (p *proposals) settle(stored bool) *ledger.Decision {
 		p.unstored = ""
 	}
 	return d
+}
+
+// recheckEvery is how often a coordinator that has nothing to decide reads the job's record.
+const recheckEvery = 5 * time.Second
+
+// recheck requests that read if it is due. A write that timed out can reach the store at any later time, even after its
+// coordinator has exited. Nobody announces such a decision, but a server that reads the record acts on it.
+func (p *proposals) recheck(now time.Duration) {
+	if p.pending == nil && now-p.checked >= recheckEvery {
+		p.checked = now
+		p.output(Out{Kind: Recheck})
+	}
 }
 
 // setRevision records the revision at which the store holds the decisions so far.

@@ -9,6 +9,7 @@ import (
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Everybody hears that decisions are not stored, until the next one is.
@@ -107,5 +108,47 @@ func TestStopWaitsForWorkersAfterFullStore(t *testing.T) {
 	}
 	if wait(stopPatience); !o.last().InPlace {
 		t.Errorf("decided %+v, want a stop in place once the workers have had their time", o.last())
+	}
+}
+
+// A failover that timed out is stored after its cause has passed, so the coordinator does not propose it again.
+func TestDecisionThatIsStoredLate(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		o := replicated(t, nil)
+		o.auto = false
+		o.serve(time.Second, beat1)
+		failover := o.pending
+		record := o.proposed
+		o.serve(time.Second, beat1, beat2)
+		o.answer(nil)
+		if failover == nil || o.pending != nil {
+			t.Fatalf("proposed %+v and then %+v, want only a failover", failover, o.pending)
+		}
+		if restarts {
+			workers := o.c.workers.order
+			o.restart()
+			for _, w := range workers {
+				o.hear(wire.Header{Kind: wire.Beat, Worker: w.name, Incarnation: w.inc, Seq: w.nonce, Text: protocol.WorkerVersions()}, nil)
+			}
+		}
+		serve := func(seconds int) (reads int) {
+			for range seconds {
+				o.outs = nil
+				o.serve(time.Second, beat1, beat2)
+				if slices.ContainsFunc(o.outs, func(x Out) bool { return x.Kind == Recheck }) {
+					reads++
+					o.recalled()
+				}
+			}
+			return reads
+		}
+		if reads := serve(60); reads > 12 {
+			t.Errorf("read the record %d times in a minute", reads)
+		}
+		o.decided = append(o.decided, failover)
+		o.stored = record
+		o.revision++
+		serve(5)
+		o.placed("ps-1 ps-1", "")
 	}
 }
