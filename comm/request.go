@@ -3,6 +3,7 @@ package comm
 import (
 	"context"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -17,8 +18,14 @@ const maxAnswerBytes = 64 << 20
 // Request sends a NATS request and returns the reply, reassembling it if [Answer] sent it in parts. If the subject has
 // no subscriber, it returns nats.ErrNoResponders at once.
 func Request(ctx context.Context, nc *nats.Conn, subject string, data []byte) (*nats.Msg, error) {
+	return RequestWithHeader(ctx, nc, subject, nil, data)
+}
+
+// RequestWithHeader is like [Request], and also sends the given header fields.
+func RequestWithHeader(ctx context.Context, nc *nats.Conn, subject string, header nats.Header, data []byte) (*nats.Msg, error) {
 	m := nats.NewMsg(subject)
 	m.Reply, m.Data = nc.NewInbox(), data
+	maps.Copy(m.Header, header)
 	m.Header.Set(joins, "1")
 	sub, err := nc.SubscribeSync(m.Reply)
 	if err != nil {

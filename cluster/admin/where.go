@@ -18,10 +18,19 @@ import (
 // WhereIs asks the servers which of them currently run a job's coordinator and shards. If none knows, it returns the
 // placement from the job's submission.
 func WhereIs(ctx context.Context, nc *nats.Conn, rec *job.Record) Where {
+	return askWhere(ctx, nc, rec, nil)
+}
+
+// coordinatorOf is like [WhereIs], but asks only for the coordinator's server.
+func coordinatorOf(ctx context.Context, nc *nats.Conn, rec *job.Record) string {
+	return askWhere(ctx, nc, rec, nats.Header{ctl.OnlyCoordinator: {"1"}}).Coordinator
+}
+
+func askWhere(ctx context.Context, nc *nats.Conn, rec *job.Record, header nats.Header) Where {
 	ctx, cancel := context.WithTimeout(ctx, answerTime/2)
 	defer cancel()
 	var w Where
-	msg, err := comm.Request(ctx, nc, WhereSubject, []byte(rec.Name))
+	msg, err := comm.RequestWithHeader(ctx, nc, WhereSubject, header, []byte(rec.Name))
 	if err != nil || json.Unmarshal(msg.Data, &w) != nil || comm.ValidToken(w.Coordinator) != nil {
 		return Where{Coordinator: rec.Coordinator, Owners: rec.Owners}
 	}
@@ -37,7 +46,7 @@ func Unreached(err error) bool {
 // AskCoordinator sends the request named what to the job's current coordinator and decodes the reply into out. args is
 // appended to the job's name in the request.
 func AskCoordinator(ctx context.Context, nc *nats.Conn, rec *job.Record, what, args string, out any) error {
-	err := Ask(ctx, nc, WhereIs(ctx, nc, rec).Coordinator, what, []byte(strings.TrimSpace(rec.Name+" "+args)), out)
+	err := Ask(ctx, nc, coordinatorOf(ctx, nc, rec), what, []byte(strings.TrimSpace(rec.Name+" "+args)), out)
 	if Unreached(err) {
 		_ = nc.Publish(WakeSubject, []byte(rec.Name)) // on failure, the next request tries again
 	}

@@ -78,7 +78,11 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 	}
 	for subject, e := range all {
 		handle := func(r micro.Request) {
-			if !n.second.Load() {
+			switch {
+			case n.second.Load():
+			case subject == ctl.WhereSubject && r.Headers().Get(ctl.OnlyCoordinator) != "":
+				answer(nc, r, n.whereIsCoordinator)
+			default:
 				answer(nc, r, e.answer)
 			}
 		}
@@ -222,6 +226,19 @@ func (n *Node) whereIs(req []byte) (any, error) {
 	}
 	time.Sleep(50 * time.Millisecond) // the first reply wins, so let nodes that know the job go first
 	return ctl.Where{}, nil
+}
+
+// whereIsCoordinator is like whereIs, but leaves out the owners of the shards.
+func (n *Node) whereIsCoordinator(req []byte) (any, error) {
+	r := n.run(req)
+	if r == nil {
+		return n.whereIs(req)
+	}
+	var w ctl.Where
+	if d := r.host.Load(); d != nil {
+		d.look(func(h *host.Host) { w.Coordinator = h.Leader() })
+	}
+	return w, nil
 }
 
 func (n *Node) wake(req []byte) (any, error) {

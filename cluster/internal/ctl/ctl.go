@@ -75,6 +75,10 @@ const (
 	WakeSubject  = "tb.ctl.wake"  // wakes the servers of an idle job whose coordinator does not reply
 )
 
+// OnlyCoordinator is the NATS header with which a request on [WhereSubject] declines the list of owners. All nodes
+// reply, so those lists together grow with the square of their number. Releases up to 0.4.0 ignore the header.
+const OnlyCoordinator = "Tributary-Only-Coordinator"
+
 // Where names the servers that run a job's coordinator and its shards.
 type Where struct {
 	Coordinator string   `json:"coordinator"`
