@@ -4,11 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cluster/node/coord"
 	"tributary/cluster/roster"
 	"tributary/ledger"
 	"tributary/round"
-	"tributary/watch"
 )
 
 // Moves describes how servers join and leave. Mean times are defined as in [Faults].
@@ -95,19 +93,6 @@ func (n *serverNode) wipe() {
 		clear(n.left)
 		n.journal = ledger.State{}
 	}
-}
-
-// rebalance asks a running job to spread over the servers, sometimes with another number of shards.
-func (w *world) rebalance() {
-	shards, same := 1+w.intn(min(maxShards, w.pipe.MostShards())), w.chance(0.4)
-	w.ask(func(c *coord.Coordinator, now time.Duration) (outs []coord.Out) {
-		if _, state := c.Progress(); same || state != watch.Running {
-			outs, _, _ = c.RequestRebalance(now)
-		} else {
-			outs, _ = c.RequestShards(shards, "", now)
-		}
-		return outs
-	})
 }
 
 // countMoves updates the statistics of moved shards and coordinators for a decision that is about to be stored.

@@ -61,8 +61,10 @@ func (w *world) operate(commands int) {
 			w.stopAndResume(done)
 			return
 		}
-		completed := w.command()
-		w.await(completed, nil, func() { w.recallWorkers(); done() })
+		w.command(func() {
+			w.recallWorkers()
+			done()
+		})
 	})
 }
 
@@ -92,14 +94,15 @@ func (w *world) recallWorkers() {
 	}
 }
 
-// command drains, restarts or kills a server, or gives the job another placement. It returns the condition under which
-// the command has completed.
-func (w *world) command() (completed func() bool) {
-	completed = w.settled
+// command drains, restarts or kills a server, or gives the job another placement. It calls done when the command has
+// completed.
+func (w *world) command(done func()) {
 	live := slices.DeleteFunc(slices.Clone(w.servers), func(n *serverNode) bool { return n.live() == nil })
 	switch what := w.intn(4); {
 	case len(live) == 0 || what == 0:
-		w.rebalance()
+		r := w.drawRebalance()
+		w.await(func() bool { return w.hasRebalanced(r) }, r.request, done)
+		return
 	case what == 1 && w.plan.hasBackups() && w.settled():
 		live[w.intn(len(live))].fail()
 	case what == 2 && w.chance(0.3):
@@ -107,25 +110,16 @@ func (w *world) command() (completed func() bool) {
 			n.leave(true)
 		}
 	default:
-		n := live[w.intn(len(live))]
-		completed = w.completionOfLeave(n.name)
-		n.leave(len(live) == 1 || w.chance(0.5))
+		live[w.intn(len(live))].leave(len(live) == 1 || w.chance(0.5))
 	}
-	return completed
+	w.await(w.settled, nil, done)
 }
+
+// hasRebalanced reports whether the command r has completed.
+func (w *world) hasRebalanced(r *rebalance) bool { return (r.returned || w.hasEnded()) && w.settled() }
 
 // saveReason is the coordinator's reason for a move that only saves a checkpoint.
 const saveReason = "checkpoint.after has passed"
-
-// completionOfLeave returns the condition under which the drain or restart of a server has completed. A server without
-// shards does not wait for a move that only saves, so that move may go on waiting for a hanging worker.
-func (w *world) completionOfLeave(server string) func() bool {
-	led := &w.auth.led
-	if led.Has(server) {
-		return w.settled
-	}
-	return func() bool { return w.settled() || w.serversAreUp() && led.Stopped && led.Reason == saveReason }
-}
 
 // serversAreUp reports whether no server is down or leaving.
 func (w *world) serversAreUp() bool {
@@ -133,6 +127,7 @@ func (w *world) serversAreUp() bool {
 }
 
 // settled reports whether no server is down or leaving, and the job has ended or runs with all its replicas healthy.
+// A move that only saves counts as running, because it may wait for a hanging worker.
 func (w *world) settled() bool {
 	led := &w.auth.led
 	if !w.serversAreUp() {
@@ -146,7 +141,8 @@ func (w *world) settled() bool {
 			return false
 		}
 	}
-	return !led.Stopped && !slices.ContainsFunc(led.Servers, func(o ledger.Server) bool { return !w.survives(o) })
+	runs := !led.Stopped || led.Reason == saveReason
+	return runs && !slices.ContainsFunc(led.Servers, func(o ledger.Server) bool { return !w.survives(o) })
 }
 
 func (w *world) hasEnded() bool {

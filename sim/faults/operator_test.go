@@ -3,30 +3,30 @@ package faults
 import (
 	"testing"
 
-	"tributary/ledger"
 	"tributary/round"
 )
 
-func TestOnlyAServerWithoutShardsLeavesDuringAMoveThatSaves(t *testing.T) {
+// A move that only saves may begin after a command has returned, but it does not excuse one that is still waiting.
+func TestCompletionOfRebalanceDuringAMove(t *testing.T) {
 	w, err := newWorld(spread(round.Closing{}), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	led := &w.auth.led
-	led.Placement = ledger.Placement{}.Or([]string{"owner"})
 	led.Stopped = true
 	led.Moving = true
+	led.StopAt = 2
 	for _, c := range []struct {
-		server, reason string
-		want           bool
+		reason         string
+		returned, want bool
 	}{
-		{"idle", saveReason, true},
-		{"owner", saveReason, false},
-		{"idle", "asked for 3 shards", false},
+		{saveReason, true, true},
+		{saveReason, false, false},
+		{"asked for 3 shards", true, false},
 	} {
 		led.Reason = c.reason
-		if got := w.completionOfLeave(c.server)(); got != c.want {
-			t.Errorf("%s, %s: completed is %v, want %v", c.server, c.reason, got, c.want)
+		if got := w.hasRebalanced(&rebalance{returned: c.returned}); got != c.want {
+			t.Errorf("%+v: completed is %v", c, got)
 		}
 	}
 }
