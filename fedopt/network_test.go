@@ -107,7 +107,7 @@ func TestMixingContracts(t *testing.T) {
 		for k := uint64(1); k <= 5; k++ {
 			b.net.Step(k, like(b.net.X), nil)
 			after := b.net.Mean(mean)
-			if !b.rule.Falls() && after > before*factor+1e-9 || after > before+1e-9 {
+			if !b.rule.Falls() && b.top.Period() == 1 && after > before*factor+1e-9 || after > before+1e-9 {
 				t.Fatalf("%s, round %d: distance %v after %v, spectral gap %v", b.rule.Name, k, after, before, 1-factor)
 			}
 			before = after
@@ -130,14 +130,14 @@ func TestNetworkTwin(t *testing.T) {
 		b := newBed(t)
 		b.net.mixer.rule.Noise = rapid.SampledFrom([]float64{0, 0.3}).Draw(t, "noise")
 		n := len(b.net.X)
-		matrix := func(beta float64) [][]float64 { // I − β·L, or W
+		matrix := func(top *Topology, beta float64) [][]float64 { // I − β·L, or W
 			w := like(make([][]float64, n))
 			for i := range w {
 				w[i] = make([]float64, n)
 				w[i][i] = 1
-				for _, j := range b.top.Neighbours[i] {
+				for _, j := range top.Neighbours[i] {
 					if w[i][j] = beta; beta == 0 {
-						w[i][j] = b.top.Weight(i, j)
+						w[i][j] = top.Weight(i, j)
 					}
 					w[i][i] -= w[i][j]
 				}
@@ -173,11 +173,11 @@ func TestNetworkTwin(t *testing.T) {
 					z[i][e] = b.net.mixer.normal(k, i)(uint64(e))
 				}
 			}
-			switch w := matrix(0); r.Name {
+			switch w := matrix(b.top.In(k), 0); r.Name {
 			case "dsgd", "dsgd_annealed":
 				beta := math.Pow((1+r.K0)/(kk+r.K0), r.MixPower) / float64(1+b.top.Degree())
 				alpha := r.LR / math.Pow(kk+r.K0, r.Power)
-				x = add(times(matrix(beta), x), -alpha, g)
+				x = add(times(matrix(b.top, beta), x), -alpha, g)
 				if r.Name == "dsgd" {
 					x = add(x, -alpha*r.Noise, z)
 				} else {

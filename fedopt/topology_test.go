@@ -155,3 +155,40 @@ func TestPieces(t *testing.T) {
 		}
 	})
 }
+
+// In round k of one_peer, node i takes half of node i + 2^((k−1) mod ⌈log₂ n⌉). A cycle shrinks the distance to the mean
+// by its gap, and reaches the mean exactly if n is a power of two.
+func TestOnePeer(t *testing.T) {
+	for n := 2; n <= 33; n++ {
+		top, _ := NewTopology("one_peer", n, 0, 0)
+		period := int(math.Ceil(math.Log2(float64(n))))
+		if top.Period() != period || top.Degree() != 1 || !top.Directed {
+			t.Fatalf("%d nodes: period %d and degree %d, want %d and 1", n, top.Period(), top.Degree(), period)
+		}
+		x := make([][]float64, n)
+		for i := range x {
+			x[i] = []float64{float64(i * i)}
+		}
+		net, err := NewNetwork(NetworkRule{Name: "atc", LR: 1}, top, x, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		mean := make([]float64, 1)
+		first := net.Mean(mean)
+		for k := 1; k <= 2*period; k++ {
+			before := clone(net.X)
+			net.Step(uint64(k), like(before), nil)
+			for i := range n {
+				if want := (before[i][0] + before[(i+1<<((k-1)%period))%n][0]) / 2; net.X[i][0] != want {
+					t.Fatalf("%d nodes: node %d has %v after round %d, want %v", n, i, net.X[i][0], k, want)
+				}
+			}
+			if left := net.Mean(mean); k == period && left > first*(1-top.Gap())+1e-9 {
+				t.Errorf("%d nodes: a cycle leaves a distance of %v out of %v, and the gap is %v", n, left, first, top.Gap())
+			}
+		}
+		if exact := math.Abs(top.Gap()-1) < 1e-12; exact != (n&(n-1) == 0) {
+			t.Errorf("%d nodes: the gap of a cycle is %v", n, top.Gap())
+		}
+	}
+}

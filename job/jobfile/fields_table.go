@@ -214,7 +214,7 @@ var about = []Field{
 		Meaning: "Names and public keys of the sites. Servers then see only the sum of their updates (docs/secure-sum.md)."},
 
 	{Path: "decentralized.rule", Range: "dsgd, dsgd_annealed, dpsgd, atc, gradient_tracking", Meaning: "Algorithm of nodes without a server, with its defaults for local.lr and the last five fields. decentralized.partition and decentralized.local are as in federated, with one batch per round."},
-	{Path: "decentralized.topology", Range: "ring, torus, complete, star, exponential, erdos_renyi", Meaning: "Graph of the nodes that average with each other."},
+	{Path: "decentralized.topology", Range: "ring, torus, complete, star, exponential, erdos_renyi, one_peer", Meaning: "Graph of the nodes that average with each other."},
 	{Path: "decentralized.nodes", Range: "2 to 512", Meaning: "Number of nodes."},
 	{Path: "decentralized.edges", Range: "above 0, to 1", Meaning: "erdos_renyi: probability of an edge."},
 	{Path: "decentralized.rounds", Range: "1 to 2^50", Meaning: "Length of the run."},

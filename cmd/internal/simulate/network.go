@@ -21,7 +21,11 @@ func (r *simulated) announceNetwork() {
 	gap := top.Gap()
 	least, most := r.sizes()
 	fmt.Printf("%s: %d nodes without a server, %d to %d of %d examples of %s each\n", d.Rule, d.Nodes, least, most, r.task.Train.N, r.spec.Data.Name)
-	fmt.Printf("topology %s%s: up to %d neighbours, spectral gap %.4f: averaging alone takes %.3g %% off the distance between nodes in a round\n", d.Topology, drawn, top.Degree(), gap, 100*gap)
+	graph, span := fmt.Sprintf("up to %d neighbours", top.Degree()), "a round"
+	if top.Period() > 1 {
+		graph, span = "one neighbour in each round", fmt.Sprintf("a cycle of %d rounds", top.Period())
+	}
+	fmt.Printf("topology %s%s: %s, spectral gap %.4f: averaging alone takes %.3g %% off the distance between nodes in %s\n", d.Topology, drawn, graph, gap, 100*gap, span)
 	if rule.Falls() && rule.Noise == 0 && most <= d.Local.Batch {
 		fmt.Println("note: every batch holds all of a node's examples, so gradients have no noise, and training may stall at a saddle point: decentralized.noise=0.01 adds some")
 	}
