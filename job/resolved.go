@@ -24,6 +24,8 @@ type Resolved struct {
 	Distribution seeded.Kind `json:"distribution,omitempty"`
 	// Join holds the hyper-parameters that the gradient estimator sets for the aggregation rule.
 	Join map[string]any `json:"join,omitempty"`
+	// StateBytes is the result of [Record.LargeStateBytes].
+	StateBytes int64 `json:"state_bytes,omitempty"`
 }
 
 // maxMeasures limits the metrics in a record from a peer.
@@ -40,6 +42,7 @@ func (r *Record) Resolve() {
 	served := s.Served()
 	f := &Resolved{Shadow: served.Shadow(), RankState: served.KeepsStates(), Measures: served.Measures(), Join: served.joinHyper()}
 	f.Directions, f.Distribution = served.Directions()
+	f.StateBytes = (&Record{Spec: served, Tensors: r.Tensors, Data: r.Data}).LargeStateBytes()
 	r.Resolved = f
 }
 

@@ -26,9 +26,7 @@ type batch struct {
 func newBatch(t *Task) (batch, error) {
 	b := batch{task: t, estimate: estimatorOf(t.Spec), pools: map[int]*objective.Pool{}}
 	var err error
-	if b.model, b.lossAdapter, err = t.newModel(b.estimate); err == nil {
-		err = b.checkMemory()
-	}
+	b.model, b.lossAdapter, err = t.newModel(b.estimate)
 	return b, err
 }
 

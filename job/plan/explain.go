@@ -64,7 +64,7 @@ func (p *Pipeline) Explain() string {
 	row("pushed", "%s", p.pushed())
 	row("encoding", "%s", p.encodings())
 	row("passes", "%s", p.passes())
-	row("memory", "%s", p.memory("clients"))
+	row("memory", "%s", p.memory(p.stateOwner()+"s"))
 	p.explainBackups(row)
 	row("flow", "%d chunks of one rank and step in flight to one shard; new parameters are %s", p.Window, p.handedOut())
 	row("acknowledged", "%s", p.level())

@@ -34,7 +34,7 @@ type Memory struct {
 	Sums   int64 // partial sums that shards exchange for reductions
 	Copies int64 // reduced-precision copies of the parameters for workers
 	Held   int64 // error-feedback residuals that wait for a checkpoint
-	States int64 // the states of federated clients, or of nodes
+	States int64 // the states of federated clients or of nodes, and the large states of ranks
 	Added  int64 // running sums of the accepted contributions
 
 	Aggregate int64 // the aggregate of a step's gradients, which waits for sums over shards
@@ -135,6 +135,9 @@ func (p *Pipeline) memoryOf() Memory {
 	}
 	if p.Network != nil { // the states of the previous, the open and the next step
 		m.States = product(3*int64(p.Ranks), int64(p.Network.StateLen), bytesF32) / int64(p.Servers)
+	}
+	if n := p.largeStateBytes(); n > 0 {
+		m.States = product(p.stateCopies(), n)
 	}
 	return m
 }
@@ -243,6 +246,9 @@ func (p *Pipeline) stagedChunks() int {
 func (p *Pipeline) chunksPerShard() int { return (p.Layout.Chunks() + p.Shards - 1) / p.Shards }
 
 func (p *Pipeline) overBudget() string {
+	if text := p.statesOverBudget(); text != "" {
+		return text
+	}
 	if p.Memory.Slots > int64(p.Spec.MemoryBudget) {
 		n := p.Agg.Spec().SlotVectors(p.Ranks)
 		return fmt.Sprintf("%s keeps %d vectors × %d parameters × %d bytes = %v, of which one server of %d holds %v: that exceeds the budget of %v: use more servers, fewer ranks, another aggregation or a larger budget",
