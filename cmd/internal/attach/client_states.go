@@ -2,18 +2,21 @@ package attach
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
+	"sync/atomic"
 
 	"tributary/worker"
 )
 
-// statePaths tells the parent where the value of client_state() is during a call.
+// statePaths tells the parent where the value of client_state() or server_state() is during a call.
 type statePaths struct {
 	Read  string `json:"read,omitempty"`  // empty if the client has no state yet
-	Write string `json:"write,omitempty"` // empty unless the client trains
+	Write string `json:"write,omitempty"` // empty unless the call may change the state
 }
 
 // clientStates manages the files behind client_state(). This process does that, and not the parent, because it also
@@ -26,13 +29,16 @@ type clientStates interface {
 }
 
 // simulatedStates holds the states of all clients of a simulation. It also implements [federated.SiteStates].
+// Calls of different clients may be under way at the same time, and during a save.
 type simulatedStates struct {
 	dir  string
 	warn func(string)
 	// done is the number of completed rounds. A late client trains in a later round than the one that invited it, and
 	// its state belongs to the later one, which a resumed run repeats.
-	done    uint64
-	unsaved map[stateFolder]stateFile // the newest state of each client that has trained since the last save
+	done atomic.Uint64
+
+	mu      sync.Mutex
+	unsaved map[stateFolder]stateFile // the newest state in each folder that has changed since the last save
 }
 
 func newSimulatedStates(run string, warn func(string)) *simulatedStates {
@@ -44,15 +50,22 @@ func (s *simulatedStates) folder(client int) stateFolder {
 }
 
 // endRound notes that a round is complete.
-func (s *simulatedStates) endRound(round uint64) { s.done = round }
+func (s *simulatedStates) endRound(round uint64) { s.done.Store(round) }
 
 func (s *simulatedStates) begin(c worker.SiteCall, trains bool) (*statePaths, error) {
-	return s.folder(c.Client).pathsFor(s.done+1, trains)
+	return s.folder(c.Client).pathsFor(s.done.Load()+1, trains)
 }
 
 func (s *simulatedStates) commit(c worker.SiteCall) error {
-	d, f := s.folder(c.Client), stateFile{round: s.done + 1, generation: 1}
+	return s.keepDraft(s.folder(c.Client), s.done.Load()+1)
+}
+
+// keepDraft makes the draft in d the state after a round.
+func (s *simulatedStates) keepDraft(d stateFolder, round uint64) error {
+	f := stateFile{round: round, generation: 1}
+	s.mu.Lock()
 	s.unsaved[d] = f
+	s.mu.Unlock()
 	return os.Rename(d.draft(), d.path(f))
 }
 
@@ -85,8 +98,11 @@ func (s *simulatedStates) Rewind(round uint64) error {
 
 // Save implements [federated.SiteStates].
 func (s *simulatedStates) Save(round uint64, saveRun func() error) error {
+	s.mu.Lock()
+	unsaved := maps.Clone(s.unsaved)
+	s.mu.Unlock()
 	var paths []string
-	for d := range s.unsaved {
+	for d := range unsaved {
 		f, err := d.newest(round)
 		if err != nil {
 			return err
@@ -96,7 +112,10 @@ func (s *simulatedStates) Save(round uint64, saveRun func() error) error {
 		}
 	}
 	if len(paths) > 0 {
-		paths = append(paths, s.dir, filepath.Dir(s.dir))
+		paths = append(paths, filepath.Dir(s.dir))
+	}
+	if _, err := os.Stat(s.dir); err == nil && len(paths) > 0 { // The folder is missing if only the server has a state.
+		paths = append(paths, s.dir)
 	}
 	if err := syncPaths(paths...); err != nil {
 		return err
@@ -104,14 +123,14 @@ func (s *simulatedStates) Save(round uint64, saveRun func() error) error {
 	if err := saveRun(); err != nil {
 		return err
 	}
-	for d, newest := range s.unsaved {
+	for d := range unsaved {
 		if err := d.prune(round); err != nil {
 			return err
 		}
-		if newest.round <= round {
-			delete(s.unsaved, d)
-		}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.unsaved, func(_ stateFolder, newest stateFile) bool { return newest.round <= round })
 	return nil
 }
 

@@ -22,7 +22,7 @@ import (
 func (p *parent) hooks(names []string) (h federated.Hooks) {
 	if slices.Contains(names, "configure") {
 		h.Configure = func(ctx context.Context, q *round.Question) (round.Choice, error) {
-			result, err := p.call(ctx, call{Method: "configure", Round: q.Round, Clients: q.Clients}, nil)
+			result, err := p.callServer(ctx, call{Method: "configure", Round: q.Round, Clients: q.Clients}, nil)
 			if bad := result.Choice.Check(p.spec.Places(), p.spec.StragglerPolicy(), p.spec.IsPrivate()); err == nil && bad != nil {
 				err = errUsage.wrap(bad)
 			}
@@ -31,7 +31,7 @@ func (p *parent) hooks(names []string) (h federated.Hooks) {
 	}
 	if slices.Contains(names, "aggregate") {
 		h.Aggregate = func(ctx context.Context, round uint64, params []float32, clients []int) (bool, error) {
-			result, err := p.call(ctx, call{Method: "aggregate", Round: round, Clients: clients}, params)
+			result, err := p.callServer(ctx, call{Method: "aggregate", Round: round, Clients: clients}, params)
 			if err != nil || !result.Replaced {
 				return false, err
 			}
@@ -40,7 +40,7 @@ func (p *parent) hooks(names []string) (h federated.Hooks) {
 	}
 	if slices.Contains(names, "after_round") {
 		h.AfterRound = func(ctx context.Context, q *round.Question, params []float32) (bool, error) {
-			result, err := p.call(ctx, call{Method: "after_round", Round: q.Round, Question: q}, params)
+			result, err := p.callServer(ctx, call{Method: "after_round", Round: q.Round, Question: q}, params)
 			return result.Stop, err
 		}
 	}

@@ -1,17 +1,24 @@
-"""Keeps the random numbers of torch clients apart from those of the script in whose process they run."""
+"""Keeps the random numbers of clients apart from those of the script in whose process they run.
+
+The generators of torch are included if the process has imported torch.
+"""
 
 import contextlib
 import random
-from typing import Any, Iterator
+import sys
+from typing import Any, Iterator, Sequence
 
 import numpy as np
-import torch
 
-from ..seeds import generators, seed_all, seed_of, states_of
+from .._base.seed_of import seed_of
 
 
 def _active_generators() -> list[Any]:
-    """Returns the generators of the CPU and of the accelerators, without initializing CUDA."""
+    """Returns torch's generators of the CPU and of the accelerators, without initializing CUDA."""
+    if not (torch := sys.modules.get("torch")):
+        return []
+    from ..seeds import generators
+
     devices = [
         torch.device(kind, index)
         for kind in ("cuda", "xpu")
@@ -22,12 +29,20 @@ def _active_generators() -> list[Any]:
     return generators(devices)
 
 
+def _states_of(active: list[Any]) -> list[tuple[Any, Any]]:
+    if not active:
+        return []
+    from ..seeds import states_of
+
+    return states_of(active)
+
+
 @contextlib.contextmanager
 def _restoring(active: list[Any]) -> Iterator[None]:
     """Restores the given generators of torch, and those of numpy and `random`, after the block."""
     of_python = random.getstate()
     of_numpy = np.random.get_state()
-    of_torch = states_of(active)
+    of_torch = _states_of(active)
     try:
         yield
     finally:
@@ -40,12 +55,11 @@ def _restoring(active: list[Any]) -> Iterator[None]:
 @contextlib.contextmanager
 def restored() -> Iterator[None]:
     """Gives the script its global generators back after the block."""
-    seed = torch.initial_seed()
-    with _restoring(_active_generators()):
-        try:
-            yield
-        finally:
-            torch.manual_seed(seed)  # A device that was not in use before the block starts from the script's seed.
+    with _restoring(_active_generators()), contextlib.ExitStack() as stack:
+        if torch := sys.modules.get("torch"):
+            # A device that was not in use before the block starts from the script's seed.
+            stack.callback(torch.manual_seed, torch.initial_seed())
+        yield
 
 
 @contextlib.contextmanager
@@ -56,5 +70,17 @@ def of_client(job_seed: int, number: int) -> Iterator[None]:
     """
     active = _active_generators()  # The first client has initialized the devices that make_client uses.
     with _restoring(active):
-        seed_all(seed_of("client", job_seed, number), active)
+        _seed(seed_of("client", job_seed, number), active)
         yield
+
+
+def seed(value: int) -> None:
+    """Seeds the global generators as a `TorchClient` does before it trains."""
+    _seed(value, [sys.modules["torch"]] if "torch" in sys.modules else [])
+
+
+def _seed(value: int, of_torch: Sequence[Any]) -> None:
+    for generator in of_torch:
+        generator.manual_seed(value)
+    np.random.seed(value % 2**32)
+    random.seed(value)

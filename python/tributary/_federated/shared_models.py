@@ -2,7 +2,7 @@
 
 import weakref
 import zlib
-from typing import Any, Optional, Sequence
+from typing import Any, Optional, Sequence, Union
 
 import numpy as np
 
@@ -88,6 +88,9 @@ class HiddenModels:
         if left := {x for x in (self._last, self._last_of_first) if x is not None and x != self._initial}:
             _left_by_arrays.clear()
             _left_by_arrays.update(left)
+
+
+Models = Union[TorchModels, HiddenModels]
 
 
 def is_torch_client(client: object) -> bool:
