@@ -122,7 +122,7 @@ type Def struct {
 	New64 func(Values) (Rule[float64], error)
 	// Numerics is the numerics version in which the rule's own results last changed, or 0 if they never have.
 	Numerics int
-	// Hidden omits the rule from all lists. Hidden rules are for simulations and tests.
+	// Hidden omits the rule from all lists. Hidden rules are for simulations and tests, except for [External].
 	Hidden bool
 	// LR returns the base learning rate for the schedule. If LR is nil, the base rate is the hyper-parameter lr, or 1
 	// if there is none, which makes the schedule a multiplier.

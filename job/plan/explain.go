@@ -284,6 +284,9 @@ func (p *Pipeline) pushed() string {
 		if ph > 0 {
 			line = strings.Join(names, ", ") + " at the point that the shards publish after the previous push, on the same examples"
 		}
+		if ph > 0 && spec.External {
+			line = "the parameters that rank 0's optimizer computes from the mean gradient, and each rank's share of its state"
+		}
 		lines = append(lines, line)
 	}
 	if spec.Perturb != nil {

@@ -56,7 +56,11 @@ func (c *RulesCmd) print(w io.Writer) error {
 		r, err := describeRule(name)
 		return &r, err
 	}
-	return c.list(w, optim.Names(), optim.ErrUnknownRule, describe, "Pushes, passes and state are those of the default hyper-parameters. More on one: tributary rules NAME")
+	names := optim.Names()
+	if c.Rule == optim.External {
+		names = []string{c.Rule}
+	}
+	return c.list(w, names, optim.ErrUnknownRule, describe, "Pushes, passes and state are those of the default hyper-parameters. More on one: tributary rules NAME")
 }
 
 // described is a rule that can be printed as an entry of a list, as its own page, or as JSON.
