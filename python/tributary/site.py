@@ -1,5 +1,6 @@
 """Several processes as one worker: a site, such as a machine under DDP."""
 
+import contextlib
 import json
 from typing import Any, Callable
 
@@ -17,6 +18,7 @@ class Site:
     the others hear from it; between them travel JSON and tensors, never pickles."""
 
     sharded = False  # whether each process has only a part of the model
+    on_summons: Callable  # is called in the other processes with the arguments of `summon`
 
     def __init__(self, group, device):
         self.group, self.device = group, device
@@ -33,9 +35,18 @@ class Site:
             except (errors.TributaryError, ValueError) as e:
                 answer = {"error": str(e), "kind": type(e).__name__}
         answer = json.loads(self._broadcast(json.dumps(answer).encode()))
+        while "summons" in answer:
+            with contextlib.suppress(errors.TributaryError, ValueError):  # The first process answers with the error.
+                self.together(lambda: self.on_summons(*answer["summons"]))
+            answer = json.loads(self._broadcast(b""))
         if "error" in answer:
             raise getattr(errors, answer["kind"], ValueError)(answer["error"])
         return answer["is"]
+
+    def summon(self, arguments: list, what: Callable[[], Any]) -> Any:
+        """Calls what() in the first process, from within `first`, while the waiting ones call on_summons(*arguments)."""
+        self._broadcast(json.dumps({"summons": arguments}).encode())
+        return self.together(what)
 
     def together(self, what: Callable[[], Any]) -> Any:
         """Calls what() in every process, and returns its answer there. If some of them fail, all raise the error of the first of these."""
@@ -70,10 +81,11 @@ class Site:
         dist.broadcast(lend(text), self.source, self.group)
         return bytes(text.tolist())
 
-    def share(self, tensors):
-        """Gives all processes the first one's values."""
+    def share(self, tensors, process=0):
+        """Gives all processes the values of one of them."""
+        source = process if self.group is dist.group.WORLD else dist.get_global_rank(self.group, process)
         for t in tensors:
-            dist.broadcast(lend(t), self.source, self.group)
+            dist.broadcast(lend(t), source, self.group)
 
     def any(self, flag: bool) -> bool:
         """Whether it is true in one of the processes."""
@@ -89,11 +101,15 @@ class Alone:
     """A site of one process."""
 
     me, size, sharded = 0, 1, False
+    on_summons: Callable
 
     def first(self, what):
         return what()
 
     together = first
+
+    def summon(self, arguments: list, what: Callable[[], Any]) -> Any:
+        return what()
 
     def all(self, value: Any) -> list:
         return [value]
@@ -101,7 +117,7 @@ class Alone:
     def reshard(self) -> None:
         pass
 
-    def share(self, tensors):
+    def share(self, tensors, process=0):
         pass
 
     def any(self, flag: bool) -> bool:

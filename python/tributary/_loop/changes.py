@@ -17,6 +17,7 @@ COPIES_FROM = 8
 COPIES_UNTIL = 256
 
 STORE = "to keep it in the job, pass its module as store="
+WRAPPER = "if a wrapper of the optimizer does that, such as Lookahead, pass the wrapper to wrap()"
 
 # The models that followers update, and fill again after a restart.
 followed: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()
@@ -113,8 +114,9 @@ class Changes:
         if not box:
             self._member.warn(
                 "job %r: the parameters are the servers', "
-                "and what was loaded into the model or changed there since the last step is dropped",
+                "and what was loaded into the model or changed there since the last step is dropped; %s",
                 self._member.job,
+                WRAPPER,
             )
         elif self._due.step or late:
             self._warn_of_clamp(box)
@@ -158,9 +160,10 @@ class Changes:
             self._member.warn(
                 "job %r: the loop or the model writes to the parameter %s, "
                 "and the next update from the servers drops that: compute the changed weight in forward(), "
-                "as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project",
+                "as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project; %s",
                 self._member.job,
                 changed[0],
+                WRAPPER,
             )
 
     def _check_local(self) -> None:
