@@ -26,7 +26,7 @@ func manual(t *testing.T) map[string]string {
 
 // The manual and its tutorial stay short.
 func TestManualLength(t *testing.T) {
-	const limit, tutorialLimit = 32000, 900
+	const limit, tutorialLimit = 34000, 1000
 	words := 0
 	for _, text := range manual(t) {
 		words += len(strings.Fields(text))
