@@ -215,10 +215,13 @@ func (g *sharing) take(a *seat, now time.Duration) (Work, error) {
 		return Work{}, nil
 	}
 	g.ses.pulls.forgetGone()
-	w, ok := g.ses.issueWork(slices.DeleteFunc(g.ranksOf(a), g.isComputed), a.borrow)
+	ranks := g.ranksOf(a)
+	served := len(ranks)
+	w, ok := g.ses.issueWork(slices.DeleteFunc(ranks, g.isComputed), a.borrow)
 	if !ok {
 		return Work{}, nil
 	}
+	w.Served = served
 	w.Gained = nil
 	for _, rank := range w.Ranks {
 		r := g.ses.ranks.served[rank]

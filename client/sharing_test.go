@@ -107,6 +107,9 @@ func (m *machine) pull(p *process) {
 		t.Fatalf("a rollback is %v, and process %d got %v", rewound, p.seat.index, err)
 	}
 	*p = process{seat: p.seat, next: p.next, work: work, params: slices.Clone(work.Params), waits: len(work.Ranks) == 0, rewinds: ses.stats.Rewinds}
+	if served := len(m.sharing.ranksOf(p.seat)); !p.waits && work.Served != served {
+		t.Fatalf("process %d has %d ranks, and is told of %d", p.seat.index, served, work.Served)
+	}
 	for _, rank := range work.Ranks {
 		if next, pushed := p.next[rank]; (!pushed || next != work.Step) && !slices.Contains(work.Gained, rank) {
 			t.Fatalf("process %d got step %d of rank %d without its state", p.seat.index, work.Step, rank)

@@ -22,3 +22,14 @@ func TestRanksOfAStepComeTogether(t *testing.T) {
 		t.Errorf("got work for ranks %v, want both", w.Ranks)
 	}
 }
+
+func TestServedCountsRanksThatWerePushed(t *testing.T) {
+	x := newScript(t, nil).member(0, 1)
+	x.here(0)
+	x.give(0, all()...)
+	x.take()
+	x.push(0, 0)
+	if w := x.take(); !slices.Equal(w.Ranks, []int{1}) || w.Served != 2 {
+		t.Errorf("got work for the ranks %v of %d, want rank 1 of 2", w.Ranks, w.Served)
+	}
+}

@@ -20,6 +20,8 @@ const (
 	Ended    Event = "ended"     // The script has learned that the job has finished or was stopped.
 	TimedOut Event = "timed out" // The script has held the step of the rank for too long.
 	Reused   Event = "reused"    // The script gets the model of a job that has finished with other arguments.
+	Serves   Event = "serves"    // The script has another number of ranks from the step on.
+	Declines Event = "declines"  // The script leaves its ranks undone, because they exceed [RunFolder.Limit].
 )
 
 // Entry is one line of a [Journal].
@@ -29,7 +31,10 @@ type Entry struct {
 	Timeout time.Duration `json:"timeout,omitempty"` // the value of timeouts.step for this script
 	Step    uint64        `json:"step,omitempty"`
 	Rank    int           `json:"rank,omitempty"`
-	Nodes   bool          `json:"nodes,omitempty"` // The job is decentralized: Rank is a node, and Step counts rounds.
+	Nodes   bool          `json:"nodes,omitempty"`  // The job is decentralized: Rank is a node, and Step counts rounds.
+	Worker  string        `json:"worker,omitempty"` // the name under which it has joined, if the job has on_loss: wait
+	Ranks   int           `json:"ranks,omitempty"`  // how many the script serves
+	Share   int           `json:"share,omitempty"`  // how many it serves at most while no process is missing
 }
 
 // Add appends an entry, if the launcher has created the file. Without the entry, it takes a timeout for a crash.

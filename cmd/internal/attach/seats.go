@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -96,7 +97,7 @@ func (m *machineWorker) seat(ctx context.Context, s *server, o client.Options) (
 
 // join joins the job of s with a new worker for the whole machine.
 func (m *machineWorker) join(ctx context.Context, s *server, o client.Options) (*sharedWorker, error) {
-	o.Worker = m.host.Name()
+	o.Worker = cmp.Or(s.lastingName(), m.host.Name())
 	o.OnWait = func(text string) { m.host.Say("%s", text) }
 	o.OnWarning = func(text string) { go m.host.Say("warning: %s", text) } // The worker must not wait for a terminal.
 	o.StepTimeout, o.OnStall, o.WaitsElsewhere = nil, nil, nil             // Each seat has its own.

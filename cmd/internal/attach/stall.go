@@ -71,6 +71,9 @@ func (s *server) watch(context.Context, *request) (reply, error) {
 func (s *server) noteJoined(rec *job.Record) {
 	e := Entry{Event: Joined, Job: rec.Name, Timeout: time.Duration(s.withStepTimeout(rec.Spec).Timeouts.Step)}
 	e.Nodes = rec.Spec.IsDecentralized()
+	if rec.Spec.OnLoss == job.Wait {
+		e.Worker = s.name
+	}
 	s.stalls.joined.Store(&e)
 	s.Journal.Add(e)
 }

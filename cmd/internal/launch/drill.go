@@ -77,18 +77,26 @@ func (d drill) keepAway(ctx context.Context, index int) bool {
 	return ctx.Err() == nil && !d.has("differs")
 }
 
-// run runs a process, and runs it again whenever the drill has killed it. Any other failure during the takeover becomes
-// the drill's difference.
+// run runs a process, and runs it again whenever the drill has killed it. Any other failure during the takeover, or
+// with the ranks of another process, becomes the drill's difference.
 func (d drill) run(ctx context.Context, index int, once func() error) error {
 	err := once()
 	for d.killed(index) && d.keepAway(ctx, index) {
 		err = once()
 	}
-	if err == nil || ctx.Err() != nil || !d.has("takeover") || d.has("differs") {
+	var over overShare
+	isOver := d.Folder != "" && errors.As(err, &over)
+	if err == nil || ctx.Err() != nil || !d.has("takeover") && !isOver || d.has("differs") {
 		return err
 	}
-	text := fmt.Sprintf("drill: process %d failed after the leading process was killed, "+
-		"so the script does not survive a takeover: %v", index, err)
+	killed := "another"
+	if d.has("takeover") {
+		killed = "the leading"
+	}
+	text := fmt.Sprintf("drill: process %d failed after %s process was killed, so the script does not survive a takeover: %v", index, killed, err)
+	if isOver {
+		text += "; " + over.reason() + "; " + repeatAdvice
+	}
 	return errors.Join(err, os.WriteFile(filepath.Join(d.Folder, "differs"), []byte(text), 0o600))
 }
 

@@ -28,8 +28,9 @@ type storedJob struct {
 	step  uint64 // number of updates in the latest checkpoint; not set by askDefaultJob
 }
 
-// jobs returns all jobs if this command started the cluster, and only the job l.cmd.Job if it joined one.
-func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
+// jobs returns all jobs if this command started the cluster. If it joined one, jobs returns only l.cmd.Job, and those
+// of the further names that its credentials can read.
+func (l *launcher) jobs(ctx context.Context, further ...string) ([]storedJob, error) {
 	if l.cluster.auth == nil {
 		return l.askDefaultJob(ctx)
 	}
@@ -39,7 +40,7 @@ func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
 	}
 	var jobs []storedJob
 	for _, rec := range recs {
-		if l.cmd.joins() && rec.Name != l.cmd.Job {
+		if l.cmd.joins() && rec.Name != l.cmd.Job && !slices.Contains(further, rec.Name) {
 			continue
 		}
 		pipe, err := plan.Compile(rec)

@@ -1,7 +1,9 @@
 package launch
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -54,6 +56,7 @@ type process struct {
 	index  int
 	folder string // has the journals, and the marks of python/tributary/_launch/last_leader.py
 	python bool   // The program is a Python script, so it has a journal when it trains.
+	name   string // the launcher's lasting name
 
 	// Only the goroutine that runs the process uses these fields.
 	starts   int
@@ -68,6 +71,9 @@ type process struct {
 // processState is the part of a [process] that the watcher reads.
 type processState struct {
 	jobs    map[string]attach.Entry // the latest entry about each job; the map is replaced, never changed
+	loads   map[string]attach.Entry // the same for the ranks of the present start
+	fewest  map[string]int          // by job, the fewest ranks that any start has served; replaced likewise
+	workers map[string]string       // its name in each job with on_loss: wait; replaced likewise
 	ended   bool                    // The process is not started again.
 	failure error                   // why it has ended
 }
@@ -89,6 +95,8 @@ func (p *process) begin() []string {
 	// A cleaner of temporary files may have removed the folder. The script also trains without a journal.
 	_ = os.MkdirAll(p.folder, 0o700)
 	_ = os.WriteFile(string(p.journal), nil, 0o600)
+	_ = attach.RunFolder(p.folder).SetName(p.name)
+	p.noteLoads(nil)
 	env := []string{"TRIBUTARY_RUN_FOLDER=" + p.folder, "TRIBUTARY_RUN_JOURNAL=" + string(p.journal)}
 	if p.starts > 1 {
 		env = append(env, "TRIBUTARY_RUN_RESTARTED=1")
@@ -138,9 +146,14 @@ func (p *process) await(exited <-chan error) error {
 // readJournal brings the state up to date, and returns a [stepTimeout] if the process has timed out.
 func (p *process) readJournal() (timeout error) {
 	jobs := map[string]attach.Entry{}
-	for _, e := range p.journal.Entries() {
+	entries := p.journal.Entries()
+	p.noteLoads(entries)
+	for _, e := range entries {
 		if e.Event == attach.Reused {
 			p.reused = e.Job
+			continue
+		}
+		if isLoad(e) {
 			continue
 		}
 		jobs[e.Job] = e
@@ -158,6 +171,30 @@ func (p *process) readJournal() (timeout error) {
 	defer p.mu.Unlock()
 	p.state.jobs = jobs
 	return timeout
+}
+
+func isLoad(e attach.Entry) bool { return e.Event == attach.Serves || e.Event == attach.Declines }
+
+// noteLoads takes note of the ranks and names in all entries of the present start.
+func (p *process) noteLoads(entries []attach.Entry) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := &p.state
+	s.loads = nil
+	s.fewest = maps.Clone(s.fewest)
+	s.workers = maps.Clone(s.workers)
+	for _, e := range entries {
+		if e.Worker != "" {
+			put(&s.workers, e.Job, e.Worker)
+		}
+		if isLoad(e) {
+			put(&s.loads, e.Job, e)
+			put(&s.fewest, e.Job, min(e.Ranks, cmp.Or(s.fewest[e.Job], e.Ranks)))
+		}
+		if e.Event == attach.Ended {
+			delete(s.loads, e.Job)
+		}
+	}
 }
 
 // dropMarks lets another process lead the finished jobs that this one has led, since it may not have saved them.

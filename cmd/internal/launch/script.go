@@ -152,9 +152,11 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 			defer running.Done()
 			p := watcher.processes[i]
 			ends[i] = l.keepRunning(ctx, watcher, p, func() error {
-				return l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
+				err := l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
+				return watcher.shares.classify(p, err)
 			})
 			p.end(ends[i].err)
+			watcher.shares.noteEnd()
 			if p.reused != "" {
 				l.reused.Store(&p.reused)
 			}
@@ -187,6 +189,10 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 		}
 		if l.trainingIsOver(ctx) {
 			return scriptEnd{err, restarts == 0 && !errors.As(err, new(stepTimeout))} // Only training is timed.
+		}
+		if w.shares.excuses(index, err) {
+			restarts--
+			continue
 		}
 		if l.cmd.forgives(p) {
 			restarts = 0

@@ -33,6 +33,8 @@ type watcher struct {
 	brokers   func() string // returns their addresses
 	began     time.Time
 	processes []*process
+	name      lastingName
+	shares    *shares
 
 	// Only the goroutine of run uses these fields.
 	absent, lingering, cutOff lasting
@@ -55,9 +57,11 @@ func (l *launcher) newWatcher() (*watcher, error) {
 	if !python && l.cmd.StepTimeout != nil {
 		l.out.say("--step-timeout kills only Python scripts; a Go program that %s runs loses its ranks, and gets an error from its next call", l.cmd.Script[0])
 	}
+	w.name = l.cmd.takeName()
 	for i := range l.cmd.Nproc {
-		w.processes = append(w.processes, &process{index: i, folder: folder, python: python})
+		w.processes = append(w.processes, &process{index: i, folder: folder, python: python, name: w.name.text})
 	}
+	w.shares = l.newShares(folder, w.processes, python)
 	return w, nil
 }
 
@@ -78,14 +82,19 @@ func (d *lasting) look(holds bool, first time.Duration) bool {
 // run watches until ctx ends.
 func (w *watcher) run(ctx context.Context) {
 	go func() {
+		checked := false
 		for admin.Sleep(ctx, wake.Align(askEvery)) {
 			if w.l.watchesAll() {
 				w.countAllTimeouts(ctx)
+			}
+			if !checked || w.lacksProcess() {
+				checked = w.checkAwaited(ctx) == nil
 			}
 		}
 	}()
 	for admin.Sleep(ctx, wake.Align(watchEvery)) {
 		w.remindOfProcesses()
+		w.shares.look()
 		w.checkBroker(w.l.cluster.link.NATS().IsConnected())
 	}
 }
@@ -223,7 +232,12 @@ type hopeless struct{ error }
 // close is called when all scripts have ended. It returns the reason if the watcher has ended them.
 func (w *watcher) close(ctx context.Context) error {
 	_ = os.RemoveAll(w.folder)
-	w.countAllTimeouts(ctx) // Another launcher may have stopped the job for that reason.
+	w.countAllTimeouts(ctx)                               // Another launcher may have stopped the job for that reason.
+	othersTrain := w.l.cmd.joins() || w.l.cmd.list != nil // Otherwise the jobs are stopped next.
+	if othersTrain && w.any(func(s processState) bool { return s.failure != nil }) {
+		_ = w.checkAwaited(ctx) // A cluster that does not answer cannot stop a job either.
+	}
+	w.name.release(w.hasUsedName())
 	w.mu.Lock()
 	verdict, stuckJob := w.verdict, w.stuckJob
 	w.mu.Unlock()

@@ -1,0 +1,66 @@
+package attach
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+)
+
+// RunFolder is the folder of the journals, which TRIBUTARY_RUN_FOLDER names. In it, `tributary run` leaves marks for
+// the workers of its scripts. It is empty under other launchers, and then has no marks.
+type RunFolder string
+
+// nameMark is the file of [RunFolder.Name].
+const nameMark = "worker-name"
+
+func limitMark(job string) string { return "share-" + job }
+
+func (j Journal) folder() RunFolder {
+	if j == "" {
+		return ""
+	}
+	return RunFolder(filepath.Dir(string(j)))
+}
+
+// Limit returns the most ranks of a job that a script accepts, or 0 if it accepts any number.
+func (f RunFolder) Limit(job string) int {
+	limit, _ := strconv.Atoi(f.read(limitMark(job)))
+	return limit
+}
+
+// SetLimit changes [RunFolder.Limit].
+func (f RunFolder) SetLimit(job string, ranks int) error {
+	return f.write(limitMark(job), strconv.Itoa(ranks))
+}
+
+// ClearLimit lets the scripts accept any number of ranks again. Unlike a write, it works on a full disk.
+func (f RunFolder) ClearLimit(job string) {
+	_ = os.Remove(filepath.Join(string(f), limitMark(job))) // A cleaner of temporary files may have been faster.
+}
+
+// Name returns the launcher's lasting name, or "". See [ProcessName].
+func (f RunFolder) Name() string { return f.read(nameMark) }
+
+// SetName changes [RunFolder.Name].
+func (f RunFolder) SetName(name string) error { return f.write(nameMark, name) }
+
+func (f RunFolder) read(mark string) string {
+	if f == "" {
+		return ""
+	}
+	text, _ := os.ReadFile(filepath.Join(string(f), mark))
+	return string(text)
+}
+
+// write replaces a mark so that no script sees a part of it.
+func (f RunFolder) write(mark, text string) error {
+	partial, err := os.CreateTemp(string(f), "partial-")
+	if err != nil {
+		return err
+	}
+	defer partial.Close()
+	if _, err := partial.WriteString(text); err != nil {
+		return err
+	}
+	return os.Rename(partial.Name(), filepath.Join(string(f), mark))
+}
