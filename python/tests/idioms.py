@@ -175,7 +175,7 @@ WORLD = "(dist.get_world_size() if dist.is_initialized() else 1)"
 SIZED = {
     "global batch": Idiom(model=f"batch = 8 // {WORLD}", says="use tributary.world_size() where"),
     "scaled rate": Idiom(model=f"rate *= {WORLD}", says="use tributary.world_size() where"),
-    "collective": Idiom(model="from centring import centre", before_forward="x = centre(x)", says="collectives and SyncBatchNorm reach"),
+    "collective": Idiom(model="from centring import centre", before_forward="x = centre(x)", says="collectives reach"),
     "len(loader)": Idiom(setup="by_step = lr.CosineAnnealingLR(opt, 2 * len(loader))", after_step="by_step.step()", says="len(loader) is"),
     "warm-up": BY_HAND["warm-up"],
 }

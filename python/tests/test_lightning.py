@@ -135,25 +135,28 @@ class Lightning(Launch):
         import accelerate
         import lightning_fabric
 
-        def hears(opt, framework, before=id, after=id):
+        def hears(framework, before=lambda *_: None, after=lambda *_: None):
+            """A job gives each warning once, so each case has its own."""
+            opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), f"world-{next(jobs)}", steps=3, ranks=ranks)
+            self.addCleanup(opt.close)
             with logged() as lines:
-                before(framework)
+                before(framework, opt)
                 tributary.lead(opt, framework, self.dir)
-                after(framework)
+                after(framework, opt)
             return re.findall(r"\w+ is 1|prepared scheduler", "".join(lines))
 
+        def schedule(accelerator, opt):
+            accelerator.prepare(torch.optim.lr_scheduler.StepLR(opt, opt.steps))
+
+        model, jobs = torch.nn.Linear(1, 1), iter(range(100))
         for ranks in 1, 2:
-            model = torch.nn.Linear(1, 1)
-            opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), f"world-{ranks}", steps=3, ranks=ranks)
-            self.addCleanup(opt.close)
-            scheduler = torch.optim.lr_scheduler.StepLR(opt, opt.steps)
-            for uses, want in (({"before": lambda a: a.prepare(scheduler)}, ["prepared scheduler"]),
-                               ({"after": lambda a: a.prepare(scheduler)}, ["prepared scheduler"]),
-                               ({"after": lambda a: a.num_processes}, ["num_processes is 1"]),
-                               ({"after": lambda a: a.state.num_processes}, ["num_processes is 1"]),
-                               ({"after": lambda a: (a.prepare(model, opt), str(a.state), a.gather(torch.ones(1)))}, [])):
-                self.assertEqual(hears(opt, accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
-            self.assertEqual(hears(opt, lightning_fabric.Fabric(accelerator="cpu"), after=lambda f: f.world_size), ["world_size is 1"] * (ranks - 1))
+            for uses, want in (({"before": schedule}, ["prepared scheduler"]),
+                               ({"after": schedule}, ["prepared scheduler"]),
+                               ({"before": lambda a, _: a.num_processes, "after": lambda a, _: a.num_processes}, ["num_processes is 1"]),
+                               ({"after": lambda a, _: a.state.num_processes}, ["num_processes is 1"]),
+                               ({"after": lambda a, opt: (a.prepare(model, opt), str(a.state), a.gather(torch.ones(1)))}, [])):
+                self.assertEqual(hears(accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
+            self.assertEqual(hears(lightning_fabric.Fabric(accelerator="cpu"), after=lambda f, _: f.world_size), ["world_size is 1"] * (ranks - 1))
 
     @long
     def test_processes_are_counted_before_lead(self):

@@ -189,7 +189,7 @@ class Source(unittest.TestCase):
 
     def test_files_with_a_product_come_first(self):
         lines = WorldLines([("a.py", "get_world_size()\nnn.SyncBatchNorm(3)"), ("b.py", "get_world_size()\n8 / world_size")])
-        self.assertEqual((listed(lines.scalings, lines.reads), listed(lines.collectives)), ("b.py:2,1 a.py:1", "a.py:2"))
+        self.assertEqual((listed(lines.scalings, lines.reads), listed(lines.batch_norms)), ("b.py:2,1 a.py:1", "a.py:2"))
 
     def test_only_the_calling_distribution_is_read(self):
         files = {"trainer/main.py": "import its_loss, library, deleted\ndef call(f): return list(f())", "its_loss.py": "", "library.py": "", "deleted.py": "",

@@ -6,12 +6,14 @@
 import functools
 import sys
 import types
+import weakref
 from typing import Any, Callable, Optional
 
 from .._base.imports import after_import
 from .._base.once import WarnOnce
 from .._base.readers import outer_reader
 from .._base.script_files import FRAMEWORKS
+from .lengths import Joined
 
 # The functions of the frameworks that only pass the number on.
 _FORWARDERS = ("world_size", "num_processes", "__getattr__", "__get__")
@@ -27,7 +29,7 @@ class World:
     """Warns a script that relies on its framework's number of processes, which does not count the job's ranks."""
 
     def __init__(self, job: str = "", ranks: int = 1) -> None:
-        self._job = job
+        self.job = job
         self._ranks = ranks
         self._warn = WarnOnce()
 
@@ -37,33 +39,56 @@ class World:
             self._warn(
                 "job %r: %s is %d, although a step has the batches of %d ranks: "
                 "scale batches and rates by tributary.world_size(), and count a schedule in optimizer steps",
-                self._job,
+                self.job,
                 name,
                 size,
                 self._ranks,
             )
 
-    def note_scheduler(self, prepared: Any) -> None:
+    def note_scheduler(self) -> None:
         """Warns of a scheduler that Accelerate would step once for each process."""
-        if self._ranks > 1 and prepared.step_with_optimizer and not prepared.split_batches:
+        if self._ranks > 1:
             self._warn(
                 "job %r: Accelerate does not step a prepared scheduler once for each of the %d ranks, so only 1/%d of "
                 "a schedule for that many processes runs: leave the scheduler out of prepare(), give it the length "
                 "opt.steps, and step it if accelerator.sync_gradients",
-                self._job,
+                self.job,
                 self._ranks,
                 self._ranks,
             )
 
 
+class Watch:
+    """Passes what a script does to the `World` of its job, or keeps it until a job is known.
+
+    Attributes:
+        of_role: Returns the world of `lead` or of a trainer, which comes before that of the job that was joined last.
+    """
+
+    def __init__(self) -> None:
+        self.of_role: Callable[[], Optional[World]] = type(None)
+        self._early: dict[str, Callable[[World], None]] = {}
+
+    def note(self, kind: str, event: Callable[[World], None]) -> None:
+        """Calls `event` with the world, now or in `report_early`. Only the last early event of a kind is kept."""
+        world = self.of_role() or _joined_world()
+        if world is None:
+            self._early[kind] = event
+        else:
+            event(world)
+
+    def report_early(self, world: World) -> None:
+        """Tells a world what the script has done before its job was known."""
+        while self._early:
+            self._early.pop(next(iter(self._early)))(self.of_role() or world)
+
+
 class Count:
     """Takes the place of a framework's attribute with the number of processes, and reports the script's reads."""
 
-    def __init__(self, name: str, world: Callable[[], Optional[World]]) -> None:
-        """`world` returns None while no job is known. A read then waits for `report_early_read`."""
+    def __init__(self, name: str, watch: Watch) -> None:
         self._name = name
-        self.world = world
-        self._early: Optional[tuple[str, int]] = None
+        self._watch = watch
 
     def __set__(self, instance: object, size: int) -> None:
         vars(instance)[self._name] = size
@@ -77,35 +102,67 @@ class Count:
         reader = outer_reader(sys._getframe(), FRAMEWORKS, _FORWARDERS)
         if reader.package not in FRAMEWORKS:
             names = [self._name, *(name for name in reader.through if not name.startswith("__"))]
-            self._note_read(names[-1], size)
+            self._watch.note("read", lambda world: world.note_read(names[-1], size))
         return size
 
-    def _note_read(self, name: str, size: int) -> None:
-        world = self.world()
-        if world is None:
-            self._early = name, size
-        else:
-            world.note_read(name, size)
 
-    def report_early_read(self, world: World) -> None:
-        """Tells a world if the script has read the number before its job was known."""
-        if self._early is not None:
-            world.note_read(*self._early)
-        self._early = None
+accelerate = Watch()
+fabric = Watch()
+_joined: Callable[[], Optional[Joined]] = type(None)  # the job that this process has joined last
+_its_world = World()
 
 
-counts = {name: Count(name, type(None)) for name in ("num_processes", "world_size")}
+def _joined_world() -> Optional[World]:
+    job = _joined()
+    return _its_world if job is not None and job.trains else None
+
+
+def enter(member: Joined, job: str, ranks: int) -> None:
+    """Warns of what the script has done so far, and of what it does while it trains a job."""
+    global _joined, _its_world
+    _joined = weakref.ref(member)
+    _its_world = World(job, ranks)
+    watch_frameworks()
+    accelerate.report_early(_its_world)
+    fabric.report_early(_its_world)
+
+
+def world_of(job: str, ranks: int) -> World:
+    """Returns a world for a job. That of `enter` does not repeat the warnings that it has given."""
+    world = _joined_world()
+    return world if world is not None and world.job == job else World(job, ranks)
 
 
 @functools.lru_cache(maxsize=None)
-def watch_counts() -> None:
-    """Puts `counts` into the frameworks that the script has imported, or will import."""
+def watch_frameworks() -> None:
+    """Puts the watches into the frameworks that the script has imported, or will import."""
     for module in _COUNTS:
-        after_import(module, _install)
+        after_import(module, _watch_count)
+    after_import("accelerate.scheduler", _watch_schedulers)
 
 
-def _install(module: types.ModuleType) -> None:
+def _watch_count(module: types.ModuleType) -> None:
     name, *classes = _COUNTS[module.__name__]
     for cls in filter(None, (getattr(module, cls, None) for cls in classes)):
         if name not in vars(cls):  # A version with a property of its own keeps it.
-            setattr(cls, name, counts[name])
+            setattr(cls, name, Count(name, accelerate if name == "num_processes" else fabric))
+
+
+def _watch_schedulers(module: types.ModuleType) -> None:
+    cls = getattr(module, "AcceleratedScheduler", None)
+    if cls is None:
+        return
+    own = cls.__init__
+
+    @functools.wraps(own)
+    def prepare(self: Any, *args: object, **options: object) -> None:
+        own(self, *args, **options)
+        if steps_for_each_process(self):
+            accelerate.note("scheduler", World.note_scheduler)
+
+    cls.__init__ = prepare
+
+
+def steps_for_each_process(prepared: object) -> bool:
+    """Reports whether Accelerate would step a prepared scheduler once for each process under DDP."""
+    return getattr(prepared, "step_with_optimizer", False) and not getattr(prepared, "split_batches", False)

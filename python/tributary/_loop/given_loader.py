@@ -7,6 +7,7 @@ from torch.utils import data
 
 from ..errors import Invalid
 from .orders import check_loader, inner_name, options_of, samplers_in
+from .prepared import refuse_prepared_loader
 
 BATCH_SIZE = 32  # of a call that names none
 WAY = (
@@ -30,6 +31,8 @@ class Source(NamedTuple):
 
 def source_of(given: Any, batch_size: Optional[int], seed: Optional[int], options: dict) -> Source:
     """Returns the source for a data set or a DataLoader, and the other arguments of the call that takes it."""
+    if batch_size is None or isinstance(given, data.DataLoader):  # With a batch size, anything with a length is counted.
+        refuse_prepared_loader(given)
     if not isinstance(given, data.DataLoader):
         return Source(given, BATCH_SIZE if batch_size is None else batch_size, seed, options)
     _refuse_own_iteration(given)

@@ -4,9 +4,11 @@ import logging
 import os
 from typing import Iterable, Optional
 
+import torch
+
 from .._base import script_files
 from .._base.loader_lengths import take_reads
-from .._launch import lengths
+from .._launch import lengths, world
 from .given_loader import Source
 from .member import Member
 from .world_lines import Place, WorldLines
@@ -14,8 +16,13 @@ from .world_lines import Place, WorldLines
 log = logging.getLogger("tributary")
 
 
-def check_script(member: Member) -> None:
-    """Warns of reads of the world size and of collectives, in the process that has created a job of several ranks."""
+def check_script(member: Member, model: torch.nn.Module) -> None:
+    """Warns of reads of the world size and of collectives in a job of several ranks.
+
+    The process that has created the job checks the source. All watch the counts of Accelerate and Fabric.
+    """
+    if member.kind.checks_changes:  # The advice does not fit DiLoCo's inner steps.
+        world.enter(member, member.job, member.ranks)
     seen = lengths.torch_world() or 1
     if member.session is None or not member.session.made or member.ranks == 1 or seen == member.world_size:
         return
@@ -31,14 +38,17 @@ def check_script(member: Member) -> None:
             member.world_size,
             listed(lines.scalings, lines.reads),
         )
-    if lines.collectives:
+    has_batch_norm = any(isinstance(module, torch.nn.modules.batchnorm._BatchNorm) for module in model.modules())
+    synced = lines.batch_norms if has_batch_norm else []
+    if lines.collectives or synced:
         log.warning(
-            "job %r: collectives and SyncBatchNorm reach %d of a step's %d batches, which is harmless for logged "
+            "job %r: collectives%s reach %d of a step's %d batches, which is harmless for logged "
             "metrics; if the loss or model depends on these lines, only DDP over all processes gives its result: %s",
             member.job,
+            " and SyncBatchNorm" if synced else "",
             seen,
             member.world_size,
-            listed(lines.collectives),
+            listed(lines.collectives + synced),
         )
 
 

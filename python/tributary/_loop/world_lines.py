@@ -14,7 +14,8 @@ _READ = re.compile(r"get_world_size|WORLD_SIZE|device_count")
 _SIZE = re.compile(r"world_?size", re.IGNORECASE)
 # These names have other meanings too, so they count only in a script that reads the size somewhere.
 _COUNT = re.compile(r"num_(processes|replicas|tasks)|n(um)?_?gpus?|device_count", re.IGNORECASE)
-_COLLECTIVE = re.compile(r"all_gather|all_reduce|all_to_all|reduce_scatter|SyncBatchNorm|convert_sync_batchnorm")
+_COLLECTIVE = re.compile(r"all_gather|all_reduce|all_to_all|reduce_scatter")
+_BATCH_NORM = re.compile(r"SyncBatchNorm|convert_sync_batchnorm")
 # Only files with one of these words are parsed. Case and underscores do not count.
 _WORDS = ("worldsize", "ngpu", "numgpu", "devicecount", "numprocesses", "numreplicas", "numtasks")
 _KINDS = {ast.Assign, ast.AugAssign, ast.BinOp, ast.Call, ast.Subscript, ast.Attribute, ast.ImportFrom}
@@ -25,7 +26,8 @@ class WorldLines:
 
     Attributes:
         reads: The lines that read the size, with the name under which they do.
-        collectives: The lines with a collective or a SyncBatchNorm.
+        collectives: The lines with a collective.
+        batch_norms: The lines with a SyncBatchNorm.
         asks_job: Whether some line calls `tributary.world_size()`.
     """
 
@@ -33,12 +35,13 @@ class WorldLines:
         """`sources` has the path and text of each file. Text that cannot be parsed is skipped."""
         self.reads: dict[Place, str] = {}
         self.collectives: list[Place] = []
+        self.batch_norms: list[Place] = []
         self.asks_job = False
         self._by_size: list[Place] = []
         self._by_count: list[Place] = []
         for path, text in sources:
             lower = text.lower().replace("_", "")
-            if any(word in lower for word in _WORDS) or _COLLECTIVE.search(text):
+            if any(word in lower for word in _WORDS) or _COLLECTIVE.search(text) or _BATCH_NORM.search(text):
                 self._scan(path, _nodes(text))
 
     @property
@@ -61,6 +64,8 @@ class WorldLines:
                 self.reads[place] = name
             if isinstance(node, (ast.Call, ast.Attribute)) and _COLLECTIVE.match(_name(node)):
                 self.collectives.append(place)
+            if isinstance(node, (ast.Call, ast.Attribute)) and _BATCH_NORM.match(_name(node)):
+                self.batch_norms.append(place)
             for name in (_read_by(form) or _name(form) for factor in _factors(node) for form in _forms(factor)):
                 if name in aliases or _SIZE.search(name):
                     self._by_size.append(place)

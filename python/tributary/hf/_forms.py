@@ -109,6 +109,8 @@ class Ranked(Form):
         while True:
             rank = self._outer.unit[0]
             step = first + self.step
+            if self._loop.recipe.is_due:
+                self._loop.recipe.note_data(data.describe(first, self._every))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
                 self._loop.drill.note_batch(batch)

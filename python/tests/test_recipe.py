@@ -1,0 +1,245 @@
+"""A new job says what it trains, and warns of what trains beside it."""
+
+import contextlib
+import importlib.util
+import io
+import re
+import unittest
+from unittest import mock
+
+import torch
+from torch.utils.data import DataLoader, WeightedRandomSampler
+
+import tributary
+from cluster import long
+from test_epochs import Jobs, loss_of, network, numbered, side_by_side, warnings
+from tributary._base import script_files
+
+HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_step_post_hook")
+HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("accelerate", "lightning_fabric")))
+
+
+@contextlib.contextmanager
+def recipes():
+    """Collects the lines that describe jobs, without the jobs' names."""
+    lines = []
+    with contextlib.redirect_stderr(io.StringIO()) as stream:
+        yield lines
+    lines += re.findall(r"^job '[\w-]+': (a (?:step|round) has .*)$", stream.getvalue(), re.M)
+
+
+class Stream:
+    def __init__(self, rank, ranks):
+        pass
+
+    def __iter__(self):
+        return iter([[torch.ones(3, 4), None]] * 5)
+
+    def state_dict(self):
+        return {}
+
+    def load_state_dict(self, state):
+        pass
+
+
+class Recipe(Jobs):
+    def train(self, job, batches, accumulate=1, until=None, **options):
+        model = network()
+        opt = self.wrap(model, job, **{"steps": 12, "ranks": 2, **options})
+        for i, (x, _) in enumerate(batches(opt)):
+            if opt.version == until:
+                break
+            loss_of(model, x).backward()
+            if (i + 1) % accumulate == 0:
+                opt.step()
+                opt.zero_grad()
+        opt.close()
+
+    def test_kinds_of_data(self):
+        def epochs(*args, **options):
+            return lambda opt: (x for _, batches in opt.epochs(*args, seed=0, **options) for x in batches)
+
+        def own(opt):
+            while not opt.ended:
+                yield torch.full((2, 4), float(opt.unit[0])), None
+
+        weighted = DataLoader(numbered(64), 4, sampler=WeightedRandomSampler([1.0] * 64, 24))
+        uneven = DataLoader(numbered(8), batch_sampler=[[0], [1, 2], [3, 4, 5], [6, 7]])
+        for i, (batches, accumulate, want) in enumerate([
+            (epochs(numbered(128), 4, accumulate=4), 4, "32 examples (2 ranks, 4 batches of 4); 12 steps are 3 epochs"),
+            (lambda opt: opt.loader(numbered(82), 4, seed=0), 2, "16 examples (2 ranks, 2 batches of 4); 12 steps are 2.4 epochs"),
+            (lambda opt: opt.loader(weighted, seed=0), 1, "8 examples (2 ranks, 1 batch of 4); 12 steps are 4 epochs"),
+            (epochs(uneven), 1, "2 batches (2 ranks, 1 batch); 12 steps are 6 epochs"),
+            (epochs(numbered(6), 4), 1, "2 batches (2 ranks, 1 batch); 12 steps are 12 epochs"),
+            (lambda opt: opt.loader(Stream, seed=0), 3, "6 batches (2 ranks, 3 batches); the job has 12 steps"),
+            (own, 1, "2 ranks; the job has 12 steps"),
+        ]):
+            with self.subTest(want), recipes() as lines, warnings() as warned:
+                self.train(i, batches, accumulate)
+            self.assertEqual((lines, warned), ([f"a step has {want}; the first rate is 0.05"], []))
+
+    def test_only_the_leader_of_a_new_job_speaks(self):
+        def run(model):
+            opt = self.wrap(model, steps=4, ranks=2, settings={"workers": 2})
+            for x, _ in opt.loader(numbered(32), 4, seed=0):
+                self.turn(opt, model, x)
+
+        with recipes() as lines:
+            side_by_side(run)
+        self.assertEqual(lines, ["a step has 8 examples (2 ranks, 1 batch of 4); 4 steps are 1 epoch; the first rate is 0.05"])
+        for until, count in (0, 0), (3, 1), (None, 0):
+            with recipes() as lines:
+                self.train("resumed", lambda opt: opt.loader(numbered(32), 4, seed=0), until=until)
+            self.assertEqual(len(lines), count)
+
+    def test_rates_are_those_of_the_first_step(self):
+        model = network()
+        inner = torch.optim.SGD([{"params": model[0].parameters(), "lr": 0.4}, {"params": model[2].parameters()}], lr=0.1)
+        torch.optim.lr_scheduler.LinearLR(inner, 0.25)
+        opt = tributary.wrap(model, inner, "rates", steps=1, nats=self.cluster.nats)
+        self.addCleanup(opt.close)
+        with recipes() as lines:
+            for x, _ in opt.loader(numbered(4), 4, seed=0):
+                self.turn(opt, model, x)
+        self.assertEqual(lines, ["a step has 4 examples (1 rank, 1 batch of 4); 1 step is 1 epoch; the first rates are 0.025 and 0.1"])
+
+    def test_diloco(self):
+        """Its inner optimizer is no outsider either."""
+        model = network()
+        inner = torch.optim.SGD(model.parameters(), lr=0.01)
+        job = tributary.DiLoCo(model, inner, "rounds", every=3, steps=4, ranks=2, nats=self.cluster.nats)
+        self.addCleanup(job.close)
+        with recipes() as lines, warnings() as warned:
+            for x, _ in job.loader(numbered(48), 4, seed=0):
+                self.turn(inner, model, x)
+        want = "a round has 24 examples (2 ranks, 3 batches of 4); 4 rounds are 2 epochs; the first outer rate is 0.7"
+        self.assertEqual((lines, warned), ([want], []))
+
+    def test_sync_batch_norm_needs_a_batch_norm(self):
+        source = [("train.py", "if distributed:\n    model = torch.nn.SyncBatchNorm.convert_sync_batchnorm(model)")]
+        for i, (model, want) in enumerate([(network(), []), (torch.nn.BatchNorm1d(4), ["collectives and SyncBatchNorm .* train.py:2"])]):
+            with mock.patch.object(script_files, "sources", return_value=source), warnings() as lines:
+                self.wrap(model, i, steps=1, ranks=2)
+            self.assertEqual(len(lines), len(want))
+            for line, pattern in zip(lines, want):
+                self.assertRegex(line, pattern)
+
+
+@unittest.skipUnless(HAS_HOOKS, "torch 1 has no hooks for steps")
+class Outsiders(Jobs):
+    def hears(self, job, after_step, ranks=2):
+        """Trains a model with a head that the job lacks. Returns all warnings."""
+        model, head = network(), torch.nn.Linear(1, 1)
+        opt = self.wrap(model, job, steps=10, ranks=ranks)
+        kept = torch.optim.Adagrad(head.parameters(), lr=0.1)
+        with warnings() as lines:
+            for x, _ in opt.loader(numbered(32), 4, seed=0):
+                opt.zero_grad()
+                head(model(x)).pow(2).mean().backward()
+                opt.step()
+                after_step(opt, kept, head)
+        return lines
+
+    def test_second_optimizer(self):
+        for job, step in ("early", lambda opt, kept, _: kept.step()), ("late", lambda opt, kept, _: opt.version > 5 and kept.step()):
+            self.assert_warned(self.hears(job, step), "Adagrad trains parameters outside of the job")
+
+    def test_advice_works(self):
+        model, head = network(), torch.nn.Linear(1, 1)
+        optimizers = [torch.optim.SGD(model.parameters(), lr=0.1), torch.optim.Adagrad(head.parameters(), lr=0.1)]
+        opt = tributary.wrap(torch.nn.ModuleList([model, head]), optimizers, "advised", steps=5, ranks=2, nats=self.cluster.nats)
+        self.addCleanup(opt.close)
+        first = head.weight.item()
+        with warnings() as lines:
+            for x, _ in opt.loader(numbered(32), 4, seed=0):
+                self.turn(opt, torch.nn.Sequential(model, head), x)
+        self.assertEqual((lines, head.weight.item() != first), ([], True))
+
+    def test_harmless_optimizers(self):
+        def new_parameters(opt, kept, head):
+            noise = torch.ones(2, requires_grad=True)
+            noise.sum().backward()
+            reused.param_groups[0]["params"] = [noise]
+            reused.step()
+
+        def without_gradients(opt, kept, head):
+            head.weight.grad = head.bias.grad = None
+            kept.step()
+
+        def at_rate_0(opt, kept, head):
+            kept.param_groups[0]["lr"] = 0.0
+            kept.step()
+
+        reused = torch.optim.SGD([torch.ones(1)], lr=0.1)
+        for i, step in enumerate([lambda opt, kept, head: torch.optim.SGD(head.parameters(), lr=0.1).step(),
+                                  lambda opt, kept, head: opt.version == 4 and [kept.step() for _ in range(9)],
+                                  new_parameters, without_gradients, at_rate_0]):
+            self.assertEqual(self.hears(i, step), [], i)
+        self.assertEqual(self.hears("alone", lambda opt, kept, _: kept.step(), ranks=1), [])
+
+    def test_another_job(self):
+        other = network()
+        inner = torch.optim.SGD(other.parameters(), lr=0.01)
+        job = tributary.DiLoCo(other, inner, "other", every=100, steps=2, nats=self.cluster.nats)
+        self.addCleanup(job.close)
+        self.assertEqual(self.hears("", lambda *_: self.turn(inner, other, torch.ones(2, 4))), [])
+
+    def test_overlap_stays_on(self):
+        from tributary._loop.overlap import _global_pre_hooks
+
+        self.wrap(network(), steps=1, ranks=2)
+        self.assertFalse(_global_pre_hooks())
+
+
+@long
+@unittest.skipUnless(HAS_FRAMEWORKS, "needs Accelerate and Lightning")
+class Frameworks(Jobs):
+    def setUp(self):
+        import accelerate
+        import lightning_fabric
+
+        self.accelerator = accelerate.Accelerator(cpu=True)
+        self.fabric = lightning_fabric.Fabric(accelerator="cpu")
+
+    def test_counts_without_lead(self):
+        def scheduler(opt):
+            self.accelerator.prepare(torch.optim.lr_scheduler.StepLR(self.accelerator.prepare(opt).optimizer, 3))
+
+        for i, (use, text) in enumerate([(lambda _: self.accelerator.num_processes, "num_processes is 1"),
+                                         (lambda _: self.fabric.world_size, "world_size is 1"), (scheduler, "prepared scheduler")]):
+            for ranks in 1, 2:
+                with self.wrap_block(f"{i}-{ranks}", ranks) as (opt, lines):
+                    use(opt)
+                    use(opt)
+                self.assert_warned(lines, *[text] * (ranks - 1))
+            use(torch.optim.SGD(network().parameters(), lr=0.1))
+            with self.wrap_block(f"{i}-early", 2) as (opt, lines):
+                pass
+            self.assert_warned(lines, text)
+
+    @contextlib.contextmanager
+    def wrap_block(self, job, ranks):
+        with warnings() as lines:
+            opt = self.wrap(network(), job, steps=2, ranks=ranks)
+            yield opt, lines
+        opt.close()
+
+    def test_prepared_objects_are_refused_with_the_order_that_works(self):
+        for name, prepare, prepare_loader in (("Accelerate", self.accelerator.prepare, self.accelerator.prepare),
+                                              ("Fabric", self.fabric.setup_optimizers, self.fabric.setup_dataloaders)):
+            model, loader = network(), DataLoader(numbered(16), 4)
+            with self.assertRaisesRegex(tributary.Invalid, f"{name} has prepared this .*: call wrap first and prepare its result"):
+                tributary.wrap(model, prepare(torch.optim.AdamW(model.parameters())), "refused", nats=self.cluster.nats)
+            opt = self.wrap(model, name, steps=2, ranks=2)
+            for call in opt.loader, opt.epochs, tributary.epoch_steps:
+                with self.assertRaisesRegex(tributary.Invalid, f"{name} has prepared this .*: leave the loader out"):
+                    call(prepare_loader(loader))
+            optimizer = prepare(opt)
+            with warnings() as lines:
+                for x, _ in opt.loader(loader, seed=0):
+                    self.turn(optimizer, model, x)
+            self.assertEqual((opt.version, lines), (2, []))
+
+
+if __name__ == "__main__":
+    unittest.main()
