@@ -30,10 +30,10 @@ def recipes():
 
 class Stream:
     def __init__(self, rank, ranks):
-        pass
+        self.rank = rank
 
     def __iter__(self):
-        return iter([[torch.ones(3, 4), None]] * 5)
+        return iter([[torch.ones(3, 4) + self.rank, None]] * 5)
 
     def state_dict(self):
         return {}

@@ -31,7 +31,9 @@ class Source(NamedTuple):
 
 def source_of(given: Any, batch_size: Optional[int], seed: Optional[int], options: dict) -> Source:
     """Returns the source for a data set or a DataLoader, and the other arguments of the call that takes it."""
-    if batch_size is None or isinstance(given, data.DataLoader):  # With a batch size, anything with a length is counted.
+    if batch_size is None or isinstance(
+        given, data.DataLoader
+    ):  # With a batch size, anything with a length is counted.
         refuse_prepared_loader(given)
     if not isinstance(given, data.DataLoader):
         return Source(given, BATCH_SIZE if batch_size is None else batch_size, seed, options)

@@ -55,7 +55,9 @@ class Recipe:
         of_job = self._rates.for_push or self._due.lr
         rates = [of_job[i] for i in self._rate_of if i < len(of_job)]
         known = rates if self._has_rate or any(rates) else []  # A warm-up may begin at 0, and some rules have no rate.
-        self._line = describe(member.ranks, member.site.size, member.steps, self._data, known, member.kind.checks_changes)
+        self._line = describe(
+            member.ranks, member.site.size, member.steps, self._data, known, member.kind.checks_changes
+        )
 
     def pulled(self) -> None:
         """Prints the line once the first step has been made. It is no warning, so it bypasses `logging`."""
