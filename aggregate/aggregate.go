@@ -238,6 +238,8 @@ type Span[T optim.Float] struct {
 	// Values says that the rows are no gradients but values, see Spec.Values.
 	Values bool
 	Draws  []float64 // uniform in [0, 1), if declared: the same however the model is cut
+	// Added, if not nil, is the fixed-point sum of the rows that [Running] has added. Those rows are nil in Rows.
+	Added []int64
 
 	clipped, rows [][]T // room for what contributions are after clipping
 	parts         [][]T // and for a tensor's part of them

@@ -165,6 +165,9 @@ func (r *fixed[T]) Combine(k *Step, s *Span[T]) {
 		out := s.Out[lo:min(lo+fixedLen, len(s.Out))]
 		sum := sums[:len(out)]
 		clear(sum)
+		if s.Added != nil {
+			copy(sum, s.Added[lo:])
+		}
 		vec.AddRounded(sum, s.Rows[:k.M], lo, k.Coef[:k.M])
 		vec.FromFixed(out, sum, k.Coef[k.M])
 		if r.unbounded && slices.ContainsFunc(s.Rows[:k.M], func(x []T) bool { return x != nil && vec.MaxAbs(x[lo:lo+len(out)]) > float64(r.bound*Traveled) }) {

@@ -101,6 +101,9 @@ func (r *mean[T]) Combine(k *aggregate.Step, s *aggregate.Span[T]) {
 		for i, x := range draws[:n] {
 			sums[i] = int64(math.RoundToEven(x * deviation))
 		}
+		for i := 0; i < n && s.Added != nil; i++ {
+			sums[i] += s.Added[lo+i]
+		}
 		vec.AddRounded(sums[:n], s.Rows[:k.M], lo, k.Coef[:k.M])
 		vec.FromFixed(s.Out[lo:lo+n], sums[:n], k.Coef[k.M])
 		lo += n
