@@ -34,6 +34,9 @@ func NewRoundingCheck(s *job.Spec, l *layout.Layout, warn func(text string)) *Ro
 	return c
 }
 
+// Active reports whether Check still has anything to examine.
+func (c *RoundingCheck) Active() bool { return c.rule != nil }
+
 // Check examines each trained tensor of the update x of a client with the given examples.
 func (c *RoundingCheck) Check(client int, examples float64, x *fedopt.Round[float32]) {
 	step := aggregate.Resolution(c.rule, aggregate.Meta{Rank: client, Examples: examples, Steps: uint64(x.Steps)})

@@ -21,6 +21,7 @@ type decided struct {
 	// The field digest is a hash of the parameters after the round. In a replay, the field want is the hash that the
 	// original run recorded. Each is empty if unknown.
 	want, digest string
+	served       []float32 // the parameters after the round; nil if it has failed
 }
 
 // counted returns the places of the clients whose updates count. A place is an index into the round's list of clients.

@@ -32,10 +32,11 @@ func (f *federation) carried(vector func(name string, x []float32), numbers func
 // givenSection names the section of the saved state that holds f.given[step], the parameters sent to clients at step.
 func givenSection(step uint64) string { return fmt.Sprintf("given/%d", step) }
 
-// save saves the run's state between two rounds.
-func (f *federation) save() error {
+// save starts to save the run's state between two rounds. It copies no vectors, so the next round must wait for the
+// journal's writes before it changes the state of the aggregator, the optimizer or the clients.
+func (f *federation) save() {
 	if f.journal.dir == "" {
-		return nil
+		return
 	}
 	var all []snapshot.Section
 	f.carried(func(name string, x []float32) { all = append(all, snapshot.Section{Name: name, F32: x}) },
@@ -43,13 +44,19 @@ func (f *federation) save() error {
 	for _, step := range slices.Sorted(maps.Keys(f.given)) {
 		all = append(all, snapshot.Section{Name: givenSection(step), F32: f.given[step]})
 	}
+	round := f.done
+	f.journal.writes.start(func() error { return f.writeSave(round, all) })
+}
+
+// writeSave saves the server's sections and the clients' states after a round.
+func (f *federation) writeSave(round uint64, all []snapshot.Section) error {
 	if f.states != nil {
 		if err := f.states.f.Sync(); err != nil {
 			return err
 		}
 		all = append(all, snapshot.Section{Name: clientsSection, Raw: f.states.at})
 	}
-	if err := f.saveRun(f.done, all); err != nil {
+	if err := f.saveRun(round, all); err != nil {
 		return err
 	}
 	if f.states != nil {
