@@ -1,6 +1,6 @@
 # The benchmarks behind docs/benchmarks.md and docs/reference. The Makefile includes this file.
 
-.PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
+.PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-round bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
 .PHONY: bench-links bench-goodput bench-machines bench-growth bench-launchers
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
@@ -59,6 +59,9 @@ bench-join: build ## time from tributary.join to the first step with 124 M param
 
 bench-clients: build ## federated Python clients: through the broker against tributary.join, and simulate against a plain loop
 	for figure in broker simulate; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_clients.py $$figure || exit; done
+
+bench-round: build ## memory and CPU time of a simulated round of ResNet-18 clients, against a plain loop
+	TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/benchmarks/bench_round.py
 
 bench-start: build ## time to the first step: tributary run against torchrun with DDP, for docs/benchmarks.md; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
