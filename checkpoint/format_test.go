@@ -277,10 +277,10 @@ func FuzzCut(f *testing.F) {
 
 func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{"format":1,"timeline":1,"step":20,"shard":2,"job":{},"sections":[{"name":"params","hi":3,"bytes":40,"crc":7}]}`))
-	f.Add([]byte(`{"format":5}`))
+	f.Add([]byte(`{"format":6}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeManifest(b)
-		if err == nil && (m.Format < format || m.Format > withUneven) {
+		if err == nil && (m.Format < format || m.Format > withPieces) {
 			t.Errorf("%+v, %v", m, err)
 		}
 	})

@@ -158,12 +158,8 @@ func (w *pageWriter) transact(sections []snapshot.Section, last bool) error {
 			if err := b.Put(key(len(w.m.Sections)), v); err != nil {
 				return err
 			}
-			if w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):])); s.Name == snapshot.Ahead {
-				w.m.Format = withAhead
-			}
-			if s.Name == snapshot.Applied && ledger.RankStepsOf(w.m.Step, s.F64).Behind > 0 {
-				w.m.Format = withUneven
-			}
+			w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):]))
+			w.m.Format = max(w.m.Format, formatOf(s, w.m.Step))
 		}
 		if !last {
 			return nil

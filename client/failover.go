@@ -23,6 +23,7 @@ func (s *Session) handleFailover(known uint64) {
 		return
 	}
 	s.ranks.expireQueries()
+	s.ranks.probeLoads()
 	s.lookups.probeNow()
 	s.pushes.probeNewOwners()
 }

@@ -117,7 +117,7 @@ func (p *pushes) noteWaiting(m *wire.Message) {
 // hasNoTimerWithin reports whether the session will certainly repeat no request within d, as while the application
 // computes. The driver may then tick less often.
 func (s *Session) hasNoTimerWithin(d time.Duration) bool {
-	if s.inc == 0 || s.led.Behind() || s.learner != nil || s.plan.Clients > 0 || s.plan.Network != nil || s.lookups.current != nil {
+	if s.inc == 0 || s.led.Behind() || s.learner != nil || s.plan.Clients > 0 || s.plan.Network != nil || s.lookups.current != nil || s.ranks.isReceiving() {
 		return false
 	}
 	for _, r := range s.ranks.served {

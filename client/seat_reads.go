@@ -56,14 +56,23 @@ func (s *Seat) timeline(ctx context.Context) (timeline uint64, rewound bool, err
 	return timeline, rewound, err
 }
 
-// LoadState is [Worker.LoadState].
+// LoadState is [Worker.LoadState]. Seats that read the same state at once get the same memory.
 func (s *Seat) LoadState(ctx context.Context, rank int, step uint64) ([]byte, error) {
+	return s.loadState(ctx, stateKey{rank, step, wire.StateHead})
+}
+
+// LoadStateBody is like [Seat.LoadState] for [Worker.LoadStateBody].
+func (s *Seat) LoadStateBody(ctx context.Context, rank int, step uint64) ([]byte, error) {
+	return s.loadState(ctx, stateKey{rank, step, wire.StateBody})
+}
+
+func (s *Seat) loadState(ctx context.Context, k stateKey) ([]byte, error) {
 	timeline, _, err := s.timeline(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return readOnce(ctx, s, rank, fmt.Sprint(timeline, step), func(ctx context.Context) ([]byte, error) {
-		return s.w.LoadState(ctx, rank, step)
+	return readOnce(ctx, s, k.rank, fmt.Sprint(timeline, k), func(ctx context.Context) ([]byte, error) {
+		return s.w.loadState(ctx, k)
 	})
 }
 

@@ -1,10 +1,19 @@
 package client
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"math"
+	"strings"
 	"testing"
+	"time"
 
+	"tributary/comm/wire"
+	"tributary/internal/pieces"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/ledger"
 	"tributary/protocol"
 )
 
@@ -14,9 +23,161 @@ func TestStateAsBefore(t *testing.T) {
 	s.ranges = make([]layout.Range, 1)
 	s.led.Epochs = []uint64{1}
 	for step, x := range []struct{ state, payload string }{{"one", "one"}, {"one", ""}, {"one", ""}, {"two", "two"}, {"", ""}, {"two", "two"}} {
-		s.ranks.pushState(r, &Contribution{Step: uint64(step), State: []byte(x.state)})
+		s.ranks.pushState(r, &contribution{Contribution: Contribution{Step: uint64(step), State: []byte(x.state)}})
 		if o := s.outs[step]; string(o.Tail) != x.payload || int(o.H.Count) != len(x.state)-len(x.payload) {
 			t.Errorf("step %d: %q with the count %d", step, o.Tail, o.H.Count)
 		}
+	}
+}
+
+// withStates returns a worker that has taken step 0 of rank 0, on servers with the given abilities.
+func withStates(t *testing.T, begin ledger.Decision) *script {
+	t.Helper()
+	x := newScript(t, func(p *plan.Worker) {
+		p.RankState, p.FirstCoordinator = true, "ps-first"
+		p.States = protocol.StateBudget{Total: 8 << 20, Room: 6 << 20, Copies: 3}
+	})
+	x.tick(0)
+	x.hear(wire.Header{Kind: wire.Welcome, Worker: "me", Seq: 77, Incarnation: 5}, nil)
+	x.view(0)
+	begin.Kind, begin.Timeline, begin.Epochs = ledger.Begin, 1, []uint64{10, 11, 12}
+	x.decide(begin)
+	x.here(0)
+	x.give(0, all()...)
+	x.take()
+	return x
+}
+
+func (x *script) pushState(head, body []byte) error {
+	outs, err := x.s.Push(Contribution{Grad: make([]float32, x.plan.Layout.P), State: head, StateBody: body}, x.now)
+	x.out = append(x.out, outs...)
+	return err
+}
+
+var newServers = ledger.Decision{Abilities: ledger.AllAbilities()}
+
+func TestLargeStateNamesTheOlderServer(t *testing.T) {
+	for server, begin := range map[string]ledger.Decision{"ps-2": {Abilities: ledger.Previews, Oldest: "ps-2"}, "ps-first": {}} {
+		x := withStates(t, begin)
+		for _, err := range []error{x.pushState(make([]byte, 1<<20+1), nil), x.pushState(nil, []byte("body"))} {
+			if !errors.Is(err, wire.ErrTooLarge) || !errors.Is(err, ErrOlderServer) || !strings.Contains(err.Error(), "server "+server+" runs an earlier release: upgrade it") {
+				t.Errorf("got %v", err)
+			}
+		}
+		if err := x.pushState(make([]byte, 1<<20), nil); err != nil || len(x.said(wire.State)) != 1 || len(x.said(wire.OfferState)) != 0 {
+			t.Errorf("a state of 1 MiB: %v", err)
+		}
+	}
+}
+
+func TestStateOverTheBudgetHaltsTheJob(t *testing.T) {
+	x := withStates(t, newServers)
+	err := x.pushState(make([]byte, 1<<20), make([]byte, 2<<20))
+	const want = "rank 0, step 0: its state of 3.0 MiB is too large: one server keeps up to 3 states"
+	if !errors.Is(err, ErrHalted) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "raise memory_budget to 10MiB") {
+		t.Errorf("got %v", err)
+	}
+	if reports := x.said(wire.Bad); len(reports) != 1 || !strings.Contains(reports[0].Text, want) || len(x.said(wire.OfferState))+len(x.said(wire.Push)) > 0 {
+		t.Errorf("reports: %+v", reports)
+	}
+}
+
+func (x *script) load(part wire.StatePart) {
+	x.out = append(x.out, x.s.loadState(stateKey{0, 3, part}, x.now)...)
+}
+
+func (x *script) offerState(ref pieces.Ref) {
+	h := wire.Header{Kind: wire.State, Step: 3, Code: wire.ErrTooLarge}
+	wire.Offer(ref).Put(&h)
+	x.fromShard(0, h, nil)
+}
+
+// answerPiece answers a request as a shard that holds v.
+func (x *script) answerPiece(request wire.Header, v pieces.Value) {
+	q, _ := wire.PieceRequestOf(&request)
+	h := wire.Header{Kind: wire.StatePiece, Step: 3}
+	reply, ok := v.Answer(q)
+	if reply.Ref = q.Ref; !ok {
+		h.Code = wire.ErrGone
+	}
+	wire.PieceReply(reply).Put(&h)
+	x.fromShard(0, h, reply.Data)
+}
+
+func TestOfferOverTheBudgetIsNotFetched(t *testing.T) {
+	x := withStates(t, newServers)
+	x.load(wire.StateHead)
+	x.offerState(pieces.Ref{Len: math.MaxUint64})
+	if _, ok, err := x.s.Loaded(0, 3); !ok || !errors.Is(err, wire.ErrTooLarge) || len(x.said(wire.AskStatePiece)) > 0 {
+		t.Errorf("got %v, %v", ok, err)
+	}
+}
+
+// A server of an earlier release answers every request with the head.
+func TestBodyFromAnOlderServerIsEmpty(t *testing.T) {
+	x := withStates(t, ledger.Decision{})
+	x.load(wire.StateBody)
+	head := wire.Header{Kind: wire.State, Step: 3, CRC: wire.Checksum([]byte("head"))}
+	withBody := head
+	wire.BodyLen{Bytes: 7}.Put(&withBody)
+	x.fromShard(0, withBody, []byte("head"))
+	if _, ok, _ := x.s.LoadedBody(0, 3); ok {
+		t.Error("a late answer about the head has replaced the body")
+	}
+	x.fromShard(0, head, []byte("head"))
+	if body, ok, err := x.s.LoadedBody(0, 3); !ok || err != nil || len(body) > 0 {
+		t.Errorf("got %q, %v, %v", body, ok, err)
+	}
+}
+
+func TestLoadFollowsAChangedState(t *testing.T) {
+	x := withStates(t, newServers)
+	old, now := pieces.NewValue(bytes.Repeat([]byte("a"), 2<<20)), pieces.NewValue(bytes.Repeat([]byte("b"), 2<<20))
+	x.load(wire.StateHead)
+	x.said(wire.AskState)
+	x.offerState(old.Ref)
+	for i, request := range x.said(wire.AskStatePiece) {
+		x.answerPiece(request, []pieces.Value{old, now}[min(i, 1)])
+	}
+	if n := len(x.said(wire.AskState)); n != 1 {
+		t.Fatalf("%d new requests for the state", n)
+	}
+	x.offerState(now.Ref)
+	for _, request := range x.said(wire.AskStatePiece) {
+		x.answerPiece(request, now)
+	}
+	if state, _, err := x.s.Loaded(0, 3); err != nil || !bytes.Equal(state, now.Data) {
+		t.Errorf("got %d bytes, %v", len(state), err)
+	}
+}
+
+// The time limit of LoadState counts from the last piece.
+func TestLoadOverASlowLink(t *testing.T) {
+	x, v := withStates(t, newServers), pieces.NewValue(make([]byte, 2<<20))
+	wait := stateWait{key: stateKey{0, 3, wire.StateHead}}
+	poll := func(d time.Duration) error {
+		x.now += d
+		outs, err := wait.poll(x.s, x.now)
+		x.out = append(x.out, outs...)
+		return err
+	}
+	if err := poll(0); err != nil {
+		t.Fatal(err)
+	}
+	x.offerState(v.Ref)
+	for _, request := range x.said(wire.AskStatePiece)[:4] {
+		if err := poll(slowestPiece); err != nil {
+			t.Fatal(err)
+		}
+		x.answerPiece(request, v)
+		if err := poll(0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if text, asked := wait.describe(x.s), len(x.said(wire.AskState)); text != "receiving the state of rank 0: 1 of 2 MB" || asked != 1 {
+		t.Errorf("%q after %d requests", text, asked)
+	}
+	if err := poll(2 * time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("after a long silence: %v", err)
 	}
 }

@@ -46,6 +46,9 @@ func (s *Session) Waiting(now time.Duration) string {
 			return s.describeSilence(k, now-at)
 		}
 	}
+	if text := s.pushes.stateWait(); text != "" && !s.pulls.isUsualStep(now) {
+		return text
+	}
 	return s.joining.waitText
 }
 

@@ -10,15 +10,14 @@ import (
 // bytesPerValue is the size of a float32 value in a state.
 const bytesPerValue = 4
 
-// LargeStateBytes returns the length of the state that each rank or client of a built-in workload keeps between steps,
-// if it is too long for one message. It returns 0 for shorter states, and for those that only the user's code knows.
-// The states of decentralized nodes are not included.
+// LargeStateBytes returns the length of the state that each rank, client or node keeps between steps, if it is known to
+// be too long for one message. It returns 0 for shorter states, and does not count what only the user's code knows.
 func (r *Record) LargeStateBytes() int64 {
 	if r.Resolved != nil && r.Resolved.StateBytes > 0 {
 		return r.Resolved.StateBytes
 	}
 	s := r.Spec
-	if s.OwnWorkers() || s.IsSearch() || !s.KeepsStates() {
+	if !s.IsDecentralized() && (s.OwnWorkers() || s.IsSearch() || !s.KeepsStates()) {
 		return 0
 	}
 	l, err := layout.New(r.Tensors, s.Chunk)
@@ -26,9 +25,12 @@ func (r *Record) LargeStateBytes() int64 {
 		return 0 // Compilation reports it.
 	}
 	values := 0
-	if s.KeepsClients() {
+	switch {
+	case s.IsDecentralized():
+		values, _ = s.Decentralized.rule().Lengths(l.P)
+	case s.KeepsClients():
 		values = l.P
-	} else if r.Resolved == nil && !s.IsFederated() {
+	case r.Resolved == nil && !s.IsFederated():
 		values = r.workloadStateLen(l.Tensors)
 	}
 	if n := int64(values) * bytesPerValue; n > protocol.MaxStateBytes {

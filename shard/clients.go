@@ -11,7 +11,7 @@ import (
 // clientState is a federated client's opaque state after a round.
 type clientState struct {
 	client int
-	state  []byte
+	state  state
 	owner  string // the worker that pushed it
 }
 
@@ -38,23 +38,23 @@ func (s *states) promote() {
 
 // ownState returns the code and the state with which to answer request m in a job with registered clients. A state
 // reveals its client's updates, so only that client gets it, and not the next holder of the number.
-func (s *states) ownState(m *wire.Message, code wire.Code, state []byte) (wire.Code, []byte) {
+func (s *states) ownState(m *wire.Message, code wire.Code, x state) (wire.Code, state) {
 	client := s.led.Round.Client(int(m.Rank))
 	switch member, _ := s.led.Member(int(m.Rank)); {
 	case code != wire.OK:
-		return code, nil
+		return code, state{}
 	case member.Worker != m.Worker:
-		return wire.ErrForbidden, nil
+		return wire.ErrForbidden, state{}
 	case s.owners[client] != m.Worker:
-		return code, nil
+		return code, state{}
 	}
-	return code, state
+	return code, x
 }
 
 // restoreClient takes a client's state from a checkpoint. One of an earlier release names no owner, and belongs to the
 // client that has the number now.
-func (s *states) restoreClient(client int, state []byte) {
-	if s.clients[client] = state; s.owners[client] == "" && s.cfg.HasRegisteredClients() {
+func (s *states) restoreClient(client int, x state) {
+	if s.clients[client] = x; s.owners[client] == "" && s.cfg.HasRegisteredClients() {
 		s.owners[client] = s.led.ClientName(client)
 	}
 }

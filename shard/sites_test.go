@@ -61,8 +61,8 @@ func TestNoRequestReturnsAnotherSite(t *testing.T) {
 	if s.at(1); leaks("next") > 0 {
 		t.Error("the next holder of the number gets the state from the checkpoint")
 	}
-	secrets = [][]byte{stateOf(1, 1)}
-	if _, state := s.shards[0].states.ownState(&wire.Message{Header: wire.Header{Rank: 1, Worker: "w1"}}, wire.OK, secrets[0]); state == nil {
+	states := s.shards[0].states
+	if _, x := states.ownState(&wire.Message{Header: wire.Header{Rank: 1, Worker: "w1"}}, wire.OK, states.clients[1]); x == (state{}) {
 		t.Error("w1 has lost its state with the checkpoint")
 	}
 }

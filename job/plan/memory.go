@@ -136,7 +136,7 @@ func (p *Pipeline) memoryOf() Memory {
 	if p.Network != nil { // the states of the previous, the open and the next step
 		m.States = product(3*int64(p.Ranks), int64(p.Network.StateLen), bytesF32) / int64(p.Servers)
 	}
-	if n := p.largeStateBytes(); n > 0 {
+	if n := p.largeState; n > 0 {
 		m.States = product(p.stateCopies(), n)
 	}
 	return m

@@ -22,20 +22,9 @@ func (p *Pipeline) stateCopies() int64 {
 	return perServer(p.Ranks) * (2*p.depth() + 1) // the states before, at and after the open steps
 }
 
-// largeStateBytes returns the length of each state if it is known to travel in pieces, and otherwise 0.
-func (p *Pipeline) largeStateBytes() int64 {
-	if p.Network == nil {
-		return p.workloadState
-	}
-	if n := int64(p.Network.StateLen) * bytesF32; n > protocol.MaxStateBytes {
-		return n
-	}
-	return 0
-}
-
 // largeStatesInCheckpoint returns the bytes that states of a known, large length take in a checkpoint.
 func (p *Pipeline) largeStatesInCheckpoint() int64 {
-	return product(int64(max(p.Ranks, p.Clients)), p.largeStateBytes())
+	return product(int64(max(p.Ranks, p.Clients)), p.largeState)
 }
 
 // stateBudget returns the part of the job's memory budget that is left for states. It needs p.Memory.
@@ -65,7 +54,7 @@ func (p *Pipeline) mostBesideStates() int64 {
 func explainStates(b protocol.StateBudget, n int64) string {
 	all := product(b.Copies, n)
 	text := fmt.Sprintf("one server keeps up to %d states, over all ranks and versions: %d × %s make %s, and memory_budget (%v) leaves %s for them: ",
-		b.Copies, b.Copies, Rounded(n), Rounded(all), job.Bytes(b.Total), Rounded(b.Room))
+		b.Copies, b.Copies, mebibytes(n), mebibytes(all), job.Bytes(b.Total), mebibytes(b.Room))
 	const unit = 1 << 20
 	if needed := (&Memory{States: all, Staged: b.Beside}).Sum(); needed < math.MaxInt64-unit {
 		text += fmt.Sprintf("raise memory_budget to %v, or ", job.Bytes((needed/unit+1)*unit))
@@ -73,13 +62,16 @@ func explainStates(b protocol.StateBudget, n int64) string {
 	return text + "make the state smaller"
 }
 
+// mebibytes formats n bytes in the unit of budgets, and more exactly than [Rounded], so that products can be checked.
+func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+
 // statesOverBudget explains that the job's states of a known length exceed its budget, or returns "" if they are small.
 func (p *Pipeline) statesOverBudget() string {
-	n := p.largeStateBytes()
+	n := p.largeState
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("each %s has a state of %s; %s", p.stateOwner(), Rounded(n), explainStates(p.stateBudget(), n))
+	return fmt.Sprintf("each %s has a state of %s; %s", p.stateOwner(), mebibytes(n), explainStates(p.stateBudget(), n))
 }
 
 // stateOwner returns the word for the participants that keep states.
@@ -99,5 +91,5 @@ func (p *Worker) CheckStateLen(n int64) error {
 	if n <= p.States.Limit() {
 		return nil
 	}
-	return fmt.Errorf("its state of %s is %w: %s", Rounded(n), wire.ErrTooLarge, explainStates(p.States, n))
+	return fmt.Errorf("its state of %s is %w: %s", mebibytes(n), wire.ErrTooLarge, explainStates(p.States, n))
 }

@@ -83,7 +83,7 @@ func followAdvice(t *testing.T, rec *job.Record, err error) *Pipeline {
 func TestKnownStatesOverTheBudget(t *testing.T) {
 	rec := statesRecord(t, swarmJob, 10_000_000, 100)
 	_, err := Compile(rec)
-	if err == nil || !strings.Contains(err.Error(), "each rank has a state of 680 MB") || !strings.Contains(err.Error(), "6 × 680 MB make 4.1 GB, and memory_budget (2GiB) leaves") {
+	if err == nil || !strings.Contains(err.Error(), "each rank has a state of 648.5 MiB") || !strings.Contains(err.Error(), "6 × 648.5 MiB make 3891.0 MiB, and memory_budget (2GiB) leaves") {
 		t.Fatalf("got %v", err)
 	}
 	followAdvice(t, rec, err)

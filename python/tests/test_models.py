@@ -392,8 +392,6 @@ print(t.flat(model).tolist()); opt.close()
             opt.loader(torch.utils.data.DataLoader(data, 16), 8)
         with self.assertRaisesRegex(TypeError, "no shuffle.*seed="):
             opt.loader(data, 16, shuffle=True)
-        with self.assertRaisesRegex(ValueError, "at most 1048576 travel"):
-            opt.session.push(opt.unit[0], null=True, state=b"x" * (1 << 20 | 1))
         with self.assertLogs("tributary", logging.WARNING) as logs:
             opt._loop.follows = False
             sum(p.sum() for p in model.parameters()).backward()

@@ -6,7 +6,8 @@ import "reflect"
 type Counts struct {
 	Events         uint64 `json:"events"`
 	Messages       uint64 `json:"messages"`
-	Tensors        uint64 `json:"tensors"` // bytes of parameters and contributions sent
+	Tensors        uint64 `json:"tensors"`      // bytes of parameters and contributions sent
+	StatePieces    uint64 `json:"state_pieces"` // pieces of states sent, in both directions
 	SlowSends      uint64 `json:"slow_sends"`
 	Lost           uint64 `json:"lost"`
 	Repeated       uint64 `json:"repeated"`

@@ -73,8 +73,10 @@ func describe(h *wire.Header) string {
 		add("rank %d step %d chunk %d", h.Rank, h.Step, h.Chunk)
 	case wire.Pull, wire.Params, wire.Preview, wire.Confirm, wire.Sent, wire.Waiting, wire.AskDelta, wire.Delta:
 		add("chunk %d version %d", h.Chunk, int64(h.Step)) // −1 means the latest version.
-	case wire.AskPush, wire.Arrived, wire.Where, wire.Here, wire.Staged, wire.State, wire.AskState:
+	case wire.AskPush, wire.Arrived, wire.Where, wire.Here, wire.Staged, wire.State, wire.AskState, wire.OfferState:
 		add("rank %d step %d", h.Rank, h.Step)
+	case wire.AskStatePiece, wire.StatePiece:
+		add("rank %d step %d part %d from %d, probe %d", h.Rank, h.Step, h.Chunk, h.At, h.Seq)
 	case wire.Partial, wire.AskPartial, wire.SentPartial:
 		add("step %d pass %d from %d", h.Step, h.Pass, h.At)
 	case wire.Lookup, wire.Found:

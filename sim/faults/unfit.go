@@ -65,7 +65,7 @@ func (s *server) dropLarge(d time.Duration) {
 // drops reports whether a message from or to the process is lost because it is large, or waits behind a large one.
 func (p *proc) drops(kind wire.Kind) bool {
 	switch kind {
-	case wire.Push, wire.Params, wire.Preview, wire.Partial, wire.State, wire.Input, wire.Received:
+	case wire.Push, wire.Params, wire.Preview, wire.Partial, wire.State, wire.StatePiece, wire.Input, wire.Received:
 		return p.w.now < p.narrow.until
 	}
 	return false

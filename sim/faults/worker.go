@@ -57,6 +57,7 @@ type worker struct {
 	todo   client.Work    // the step, parameters and ranks that the application is computing
 	begun  begun          // the job's recovery generation and rank assignment when todo was taken
 	lacks  []int          // the newly assigned ranks whose application state has not arrived yet
+	heads  map[int][]byte // the heads of those states whose bodies are missing
 	beside []float32      // the optimizer state tensor that workers read together with the parameters
 	states map[int][]byte // the application's state of each rank before its next step
 	owed   []rankStep     // the pushes that are not yet known to be applied or lost
@@ -226,7 +227,7 @@ func (x *worker) work() {
 	}
 	x.scribble()
 	if x.w.plan.RankState && todo.Step > 0 {
-		x.lacks = slices.Clone(todo.Gained)
+		x.lacks, x.heads = slices.Clone(todo.Gained), map[int][]byte{}
 	}
 	x.fetch()
 }
@@ -235,7 +236,7 @@ func (x *worker) work() {
 func (x *worker) fetch() {
 	step := x.todo.Step
 	for _, r := range slices.Clone(x.lacks) {
-		state, ok, err := x.session.Loaded(r, step)
+		state, ok, err := x.loadedState(r, step)
 		if !ok {
 			continue
 		}
@@ -251,9 +252,6 @@ func (x *worker) fetch() {
 	if len(x.lacks) == 0 {
 		x.evaluate()
 		return
-	}
-	for _, r := range x.lacks {
-		x.sendAll(x.session.LoadState(r, step, x.clock()))
 	}
 	x.after(stateRetry, x.fetch)
 }
@@ -333,7 +331,7 @@ func (x *worker) compute() {
 		if !begun {
 			c = x.prepare(r, state)
 		}
-		outs, err := x.session.Push(c, x.clock())
+		outs, err := x.session.Push(x.w.plan.withBody(c), x.clock())
 		if err != nil && !errors.Is(err, client.ErrNotMine) {
 			x.w.fail("%s: %v", x.name, err)
 			return

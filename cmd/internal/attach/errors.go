@@ -45,7 +45,7 @@ var kinds = []struct {
 	{client.ErrDone, "done"}, {client.ErrStopped, "stopped"}, {client.ErrHalted, "halted"}, {client.ErrNotMine, "not mine"},
 	{client.ErrReplaced, "replaced"}, {wire.ErrNotFinite, "not finite"}, {wire.ErrGone, "gone"}, {errOther, "other job"}, {errUsage, "usage"}, {job.ErrSpec, "usage"},
 	{errOtherFile, "other file"}, {client.ErrResubmitted, "other job"}, {client.ErrAmended, "other job"}, {client.ErrPrefixChanged, "halted"},
-	{client.ErrRunning, "running"},
+	{client.ErrRunning, "running"}, {client.ErrOlderServer, "usage"},
 }
 
 // hints holds the advice that is appended to errors, by kind.

@@ -27,6 +27,7 @@ type stepper interface {
 	AwaitEnd(context.Context) (uint64, error)
 
 	LoadState(ctx context.Context, rank int, step uint64) ([]byte, error)
+	LoadStateBody(ctx context.Context, rank int, step uint64) ([]byte, error)
 	EvalParams(context.Context, *client.Work) ([]float32, error)
 	Reference(context.Context, *client.Work) ([]float32, error)
 	Slot(ctx context.Context, work *client.Work, i int) ([]float32, error)
