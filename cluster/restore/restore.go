@@ -3,7 +3,6 @@
 package restore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -61,10 +60,12 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	s.Study.Unanswered, s.Study.Ends = false, false // They may be about another step.
 	s.Cuts, s.Left = f.checkpoints()
 	if len(s.Cuts) == 0 && (len(f.led.Cuts) > 0 || f.led.N == 0 && len(s.Left) > 0) {
-		id := slices.MaxFunc(append(s.Left, f.led.Newest()), byAge)
+		id := slices.MaxFunc(append(s.Left, f.led.Newest()), ledger.CheckpointID.Compare)
 		return nil, fmt.Errorf("%w: the one at step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, t.Progress(id.Step), f.lacks(id))
 	}
 	s.Base, s.Next = s.Newest(), s.Newest().Step
+	// Servers that were cut off may have continued the old timelines, so every restore is a fork.
+	s.Forks = append(slices.Clip(f.led.Forks), ledger.Fork{Timeline: s.Timeline, From: s.Base})
 	s.Extra = f.led.Extra
 	if s.Newest() == f.led.Newest() {
 		s.SavedAt = f.led.SavedAt
@@ -128,10 +129,6 @@ func survey(t *protocol.Terms, all []Holding) *found {
 	return f
 }
 
-func byAge(a, b ledger.CheckpointID) int {
-	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Step, b.Step))
-}
-
 // lacks returns the shards whose part of checkpoint id is on no live server.
 func (f *found) lacks(id ledger.CheckpointID) (shards []int) {
 	for k := range f.led.Parts(id, f.Shards) {
@@ -151,7 +148,7 @@ func (f *found) checkpoints() (whole, left []ledger.CheckpointID) {
 			ids = append(ids, id) // it may have been recorded since
 		}
 	}
-	slices.SortFunc(ids, byAge)
+	slices.SortFunc(ids, ledger.CheckpointID.Compare)
 	left = slices.Clone(f.led.Left)
 	for _, id := range slices.Backward(slices.Compact(ids)) {
 		precedes := whole == nil || id.Step < whole[0].Step || id.Step == whole[0].Step && f.unevenness(id).Behind > 0
