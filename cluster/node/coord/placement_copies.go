@@ -56,6 +56,6 @@ func (p *placement) holdersOf(id ledger.CheckpointID, k int, now time.Duration) 
 // checkpoint.
 func (p *placement) noOther(than string, now time.Duration) bool {
 	return p.servers.Gathered(now) && !slices.ContainsFunc(p.servers.All(), func(s *roster.Server) bool {
-		return s.Node != than && !s.Is(roster.Leaving|roster.Unfit) && now-s.Heard < copyPatience && !p.lost(s.Node, now)
+		return s.Node != than && !s.Is(roster.Leaving|roster.Unfit|roster.Departs) && now-s.Heard < copyPatience && !p.lost(s.Node, now)
 	})
 }
