@@ -36,8 +36,10 @@ type ResumeCmd struct {
 
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
-	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: startAgain}); err != nil {
+	if at, err := locate(&c.ClusterFlags, c.query()); err != nil {
 		return err
+	} else if at.ended != nil {
+		return c.request(at.ended)
 	}
 	if len(c.Set) > 0 || c.Shards != nil || c.Force {
 		c.RaiseTimeout(30 * time.Second) // The servers must restart the job's shards and coordinator.

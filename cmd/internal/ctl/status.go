@@ -16,6 +16,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/measure"
@@ -42,7 +43,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return c.printSaved(s)
+		return c.printSaved(s, at.ended)
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
@@ -63,6 +64,8 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 type StatusJSON struct {
 	watch.Status
 	Since float64 `json:"waiting_seconds,omitempty"` // repeats WaitingFor.Seconds, for older scripts
+	// KeptSteps are the steps of the retained checkpoints of a run that has ended.
+	KeptSteps []uint64 `json:"kept_steps,omitempty"`
 }
 
 func statusJSON(s watch.Status) StatusJSON {
@@ -135,9 +138,15 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 }
 
 // printSaved prints the status of a job whose run has ended.
-func (c *StatusCmd) printSaved(s watch.Status) error {
+func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
+	history, err := run.History(s.Job)
+	if err != nil { // The folder has only a whole checkpoint.
+		history = &localrun.History{}
+	}
 	if c.JSON {
-		return json.NewEncoder(cli.Out).Encode(statusJSON(s))
+		out := statusJSON(s)
+		out.KeptSteps = history.KeptSteps()
+		return json.NewEncoder(cli.Out).Encode(out)
 	}
 	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, s.State, s.Step, s.Steps)
@@ -148,6 +157,7 @@ func (c *StatusCmd) printSaved(s watch.Status) error {
 		fmt.Fprintf(w, "reason\t%s\n\tThe command that started the run resumes it.\n", s.Reason)
 	}
 	printRecovery(w, &s)
+	printChoices(w, run, history)
 	fmt.Fprintf(w, "metrics\tin %s\n", s.Dir)
 	return w.Flush()
 }

@@ -1,0 +1,41 @@
+package ctl
+
+import (
+	"fmt"
+	"io"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/localrun"
+	"tributary/internal/shell"
+)
+
+// query describes what the command looks for. Only a plain --from works on a run that has ended.
+func (c *ResumeCmd) query() query {
+	if c.From != "" && len(c.Set) == 0 && c.Shards == nil && (!c.WaitIsExplicit() || localrun.IsPath(c.Job)) {
+		return query{job: &c.Job}
+	}
+	return query{job: &c.Job, instead: startAgain}
+}
+
+// request asks the next start of a run that has ended to go back.
+func (c *ResumeCmd) request(run *localrun.Run) error {
+	q, err := run.RequestResume(c.Job, c.From)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cli.Out, "job %q resumes from %s when the command that started the run is repeated\n", c.Job, q.Target())
+	return nil
+}
+
+// printChoices writes the rows of `tributary status` on going back in a run that has ended.
+func printChoices(w io.Writer, run *localrun.Run, h *localrun.History) {
+	if len(h.State.Cuts) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "to go back\ttributary resume %s --from %s\n", shell.Quote(run.PathOf(h.Record.Name)), h.Choices())
+	for _, q := range run.Requests() {
+		if q.Job == h.Record.Name && q.IsDue(h.Record, &h.State) {
+			fmt.Fprintf(w, "requested\tthe next start goes back to %s\n", q.Target())
+		}
+	}
+}
