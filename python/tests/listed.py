@@ -218,6 +218,21 @@ class Machines(Launch):
         self.wait_for_shards(0, range(len(self.hosts)))
         self.wait_for_status(0, "copies", lambda s: all(len(x.get("holders", ())) > 1 for x in s["shards"]))
 
+    def sole_holders(self, step, pairs):
+        """Returns the first of the pairs of machines that alone has some part of a checkpoint."""
+        holders = {}
+        for i in range(len(self.hosts)):
+            for path in self.folder(i).glob(f"cluster/ps-{i + 1}/fit/gen-*-{step}.shard-*.db"):
+                holders.setdefault(path.name, []).append(i)
+        return next(pair for pair in pairs if list(pair) in holders.values())
+
+    def digest(self, home):
+        said = subprocess.check_output([*self.program, "model", "fit"], cwd=home, env=self.env, text=True)
+        return re.search(r"digest (\w+)", said)[1]
+
+    def wait_for_whole_checkpoints(self):
+        self.wait_for("whole checkpoints", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in range(3)))
+
     def reach(self, step, checkpoint=10, on=0):
         """Lets the job train up to a step, and waits until it has recorded the checkpoint."""
         self.gate(step)

@@ -5,7 +5,6 @@ import itertools
 import json
 import os
 import re
-import shlex
 import shutil
 import signal
 import subprocess
@@ -36,7 +35,7 @@ class Replacements(Spot):
         a, b, c = self.launch_all("--until-finished", "--fresh")
         self.reach(13)
         self.preempt([b, c])
-        self.says(a, "waits for the others and resumes")
+        self.says(a, "(?s)warning: a scheduler repeats --fresh.*waits for the others and resumes")
         self.forget_steps()
         for i in 1, 2:
             self.replace(i)
@@ -99,21 +98,6 @@ class Replacements(Spot):
 
 
 class Files(Spot):
-    def sole_holders(self, step, pairs):
-        """Returns the first of the pairs of machines that alone has some part of a checkpoint."""
-        holders = {}
-        for i in range(len(self.hosts)):
-            for path in self.folder(i).glob(f"cluster/ps-{i + 1}/fit/gen-*-{step}.shard-*.db"):
-                holders.setdefault(path.name, []).append(i)
-        return next(pair for pair in pairs if list(pair) in holders.values())
-
-    def digest(self, home):
-        said = subprocess.check_output([*self.program, "model", "fit"], cwd=home, env=self.env, text=True)
-        return re.search(r"digest (\w+)", said)[1]
-
-    def wait_for_whole_checkpoints(self):
-        self.wait_for("whole checkpoints", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in range(3)))
-
     @long
     def test_the_list_moves_up(self):
         self.prepare(5)
@@ -150,19 +134,16 @@ class Files(Spot):
             self.replace(i)
         return [launcher for launcher in self.latest.values() if launcher.runs]
 
-    def follow_advice(self, launcher):
-        advice = r"whole checkpoint of step 10 on .* with (--from .*)"
-        self.says(launcher, advice)
+    @long
+    def test_two_of_six_disks_are_lost(self):
+        launcher = self.lose_two_disks(itertools.product(range(5), (3, 4, 5)))[0]
+        self.says(launcher, "end all launchers, and start them again: .* whole checkpoint of step 10")
         for other in self.latest.values():
             other.terminate()
         self.ends(self.latest.values(), 1, TERMINATED, -signal.SIGKILL)
         self.forget_steps()
-        self.completes(self.launch_all(*shlex.split(re.search(advice, launcher.output)[1])), ranks=6)
+        self.completes(self.launch_all(), ranks=6)
         self.assertEqual(min(self.pulled()), 10)
-
-    @long
-    def test_two_of_six_disks_are_lost(self):
-        self.follow_advice(self.lose_two_disks(itertools.product(range(5), (3, 4, 5)))[0])
 
     @long
     def test_two_disks_are_lost_with_the_store(self):
@@ -170,7 +151,9 @@ class Files(Spot):
         for launcher in others:
             launcher.terminate()
         self.ends(others, 1)
-        self.follow_advice(self.launch_all()[0])
+        self.forget_steps()
+        self.completes(self.launch_all("--from", "runs/fit/whole/fit.tar"), ranks=6)  # as release 0.5.0 advised
+        self.assertEqual(min(self.pulled()), 10)
 
     @long
     @needs_mounts

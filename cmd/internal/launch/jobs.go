@@ -180,7 +180,7 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 		}
 		switch {
 		case s.State == watch.Halted:
-			err = errors.Join(err, haltedError(name, &s))
+			err = errors.Join(err, fmt.Errorf("%w%s", haltedError(name, &s), l.goBackAdvice(j)))
 		case l.cmd.EOF:
 		case s.State == watch.Stopped:
 			l.out.say("job %q stopped at %s %d of %d, with a checkpoint; the same command resumes it", name, unit, s.Step, s.Steps)

@@ -47,7 +47,7 @@ type Cmd struct {
 	EOF          bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
 	Script       []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
 
-	UntilFinished bool `help:"With a list of machines: if signals to other machines stop the job, wait for them and resume it."`
+	UntilFinished bool `help:"With a list of machines: wait for lost machines or their replacements, resume or restore the job, and keep trying a script that fails only here."`
 
 	// StepTimeout is nil without the flag.
 	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
@@ -228,6 +228,9 @@ func (l *launcher) connect(ctx context.Context) error {
 	if c.Host != "" {
 		l.invite()
 		l.parts.Run("machines", false, l.sayCostOfHost)
+	}
+	if err := l.applyRequests(ctx); err != nil {
+		return err
 	}
 	return l.resumeJobs(ctx)
 }

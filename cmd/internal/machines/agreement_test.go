@@ -90,8 +90,8 @@ func TestTwoSignalsAmongTheBrokers(t *testing.T) {
 		w.signal(all[1])
 		w.signal(all[2])
 		w.exits(all[0], 6*time.Minute, want)
-		if w.job != Stopped || flag != (w.now > 5*time.Minute) || !flag && !all[0].own.Interrupted {
-			w.fail("with the flag %v the job is %q", flag, w.job)
+		if w.job().end != Stopped || flag != (w.now > 5*time.Minute) || !flag && !all[0].own.Interrupted {
+			w.fail("with the flag %v the job is %q", flag, w.job().end)
 		}
 	}
 }
@@ -133,9 +133,16 @@ func TestEvictedMachineReturnsAfterTheEnd(t *testing.T) {
 func (w *world) disturb() {
 	places := w.draw.Perm(len(w.list))
 	first, second := w.at(places[0]), w.at(places[1])
-	event := w.draw.IntN(7)
-	if event == 0 {
+	event := w.draw.IntN(10)
+	switch event {
+	case 0:
 		w.shiftList(places[0])
+		return
+	case 8:
+		w.giveNotices()
+		return
+	case 9:
+		w.partition()
 		return
 	}
 	hosts := append(slices.Clone(w.list), fmt.Sprint("h", len(w.skews)))
@@ -155,7 +162,7 @@ func (w *world) disturb() {
 		w.losePower(first)
 		w.losePower(second)
 		w.replace(places[0])
-		if w.shared || !first.cfg.HasBroker() || !second.cfg.HasBroker() { // Otherwise the store would be lost.
+		if w.draw.IntN(2) == 0 {
 			w.replace(places[1])
 		}
 	case 5:
@@ -165,6 +172,8 @@ func (w *world) disturb() {
 		w.signal(first)
 		w.pass(w.upTo(3 * time.Second))
 		w.signal(second)
+	case 7:
+		w.takeAway(w.drawPlaces()...)
 	}
 }
 
@@ -210,7 +219,7 @@ func playSeeds(t *testing.T, from, to uint64) {
 				w.disturb()
 				w.recover()
 			}
-			w.job = []End{Finished, Stopped}[w.draw.IntN(2)] // The latter is `tributary stop`.
+			w.job().end = []End{Finished, Stopped}[w.draw.IntN(2)] // The latter is `tributary stop`.
 			for _, l := range w.launchers {
 				w.exits(l, 10*time.Second, noError)
 			}

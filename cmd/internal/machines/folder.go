@@ -12,6 +12,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/checkpoint"
+	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/rundir"
 )
 
@@ -129,6 +130,7 @@ func (f Folder) Holding(notes map[int]Note) (h Holding) {
 			h.Runs = append(h.Runs, note.Plan.Run)
 		}
 	}
+	h.Requests = (&localrun.Run{Dir: f.Dir}).Requests()
 	_, h.Own = notes[f.Place]
 	h.StoppedTerm = notes[f.Place].StoppedTerm
 	h.Term = notes[f.Place].Term

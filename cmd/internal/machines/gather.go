@@ -8,6 +8,7 @@ import (
 	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/rundir"
+	"tributary/ledger"
 )
 
 // gather moves the jobs in one server's folder into another's, and what is left over into the folder aside.
@@ -33,7 +34,7 @@ func mergeJob(from, to, aside string) error {
 	}
 	bySubmission := cmp.Compare(submissionIn(from), submissionIn(to))
 	newer, older := to, from
-	if cmp.Or(bySubmission, metrics.ReadProgress(from).Compare(metrics.ReadProgress(to))) > 0 {
+	if cmp.Or(bySubmission, progressIn(from).Compare(progressIn(to))) > 0 {
 		newer, older = from, to
 	}
 	if bySubmission == 0 {
@@ -48,6 +49,16 @@ func mergeJob(from, to, aside string) error {
 		return err
 	}
 	return os.Rename(from, to)
+}
+
+// progressIn returns the progress of the decisions in a job's folder. It reads all of them, because the last checkpoint
+// of a job that has gone back is not its highest.
+func progressIn(dir string) ledger.Progress {
+	decided, err := metrics.ReadRecord(dir, ledger.State{})
+	if err != nil || decided == nil {
+		return metrics.ReadProgress(dir)
+	}
+	return decided.Sum().Progress()
 }
 
 // submissionIn returns the submission to which a job's folder belongs, or 0. Later submissions have larger numbers.

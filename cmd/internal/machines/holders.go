@@ -4,15 +4,19 @@ import "cmp"
 
 // holder names the machine that has last started at a place.
 type holder struct {
-	Host string
-	Term int64 // See [State.Term]. It is 0 if Host is only the entry of this launcher's list.
+	Host  string
+	Term  int64 // See [State.Term]. It is 0 if Host is only the entry of this launcher's list.
+	Store int64 // See [State.Store].
 }
 
-func (h holder) follows(other holder) bool {
-	return h.Term > 0 && cmp.Or(cmp.Compare(h.Term, other.Term), cmp.Compare(h.Host, other.Host)) > 0
+func (h holder) compare(other holder) int {
+	return cmp.Or(cmp.Compare(h.Store, other.Store), cmp.Compare(h.Term, other.Term), cmp.Compare(h.Host, other.Host))
 }
 
-// holders has the latest known holder of each place. Launchers merge what they hear, and the higher term wins.
+func (h holder) follows(other holder) bool { return h.Term > 0 && h.compare(other) > 0 }
+
+// holders has the latest known holder of each place. Launchers merge what they hear, and the later store wins, or else
+// the higher term.
 type holders []holder
 
 func holdersOf(l List) holders {

@@ -80,6 +80,17 @@ func (f Folder) OfferFiles(v View) (err error) {
 	return err
 }
 
+// TakeUnpacked gives the server the checkpoint of a job that was unpacked into dir. It replaces the server's files of
+// that checkpoint, which may be damaged.
+func (f Folder) TakeUnpacked(name, dir string) error {
+	files, err := checkpoint.Find(dir)
+	for _, file := range files {
+		err = errors.Join(err, linkFile(dir, f.Job(name), checkpoint.MarkerName(file.Shard)),
+			os.Rename(file.Path, filepath.Join(f.Job(name), filepath.Base(file.Path))))
+	}
+	return err
+}
+
 // linkCheckpoints adds the checkpoint files that the job's folder to lacks, and the marks of their shards.
 func linkCheckpoints(from, to string) error {
 	offered, err := checkpoint.Dir{Path: from, Job: checkpoint.Dir{Path: from}.Marked(), SameJob: job.SameRecord}.Files()

@@ -70,10 +70,17 @@ func (a *agreement) plan() (*Plan, error) {
 		}
 	}
 	plan, err := a.cfg.At(a.hosts).Decide(v, a.now-a.arrival < patience)
-	if plan != nil && v.Any(State.hasPlan) && !a.admitted() {
+	if plan == nil || v.Any(State.hasPlan) && !a.admitted() {
+		return nil, err
+	}
+	latest := a.latestStore(v, plan.Run)
+	if isNew := !v.Any(func(s State) bool { return s.Plan.Store == plan.Store || s.Holds.Plan.Store == plan.Store }); isNew {
+		plan.Store = max(plan.Store, latest+1)
+	}
+	if plan.Store < latest { // Other machines run with a later store.
 		return nil, nil
 	}
-	return plan, err
+	return plan, nil
 }
 
 // admitted reports whether a majority of the brokers' launchers grants this launcher its place in a running job.
@@ -107,6 +114,7 @@ func (a *agreement) adopt(plan Plan) {
 	a.update(func(s *State) {
 		s.Phase = Starting
 		s.Plan = plan
+		s.Store = plan.Store
 		s.Founders = founders
 		s.StoppedTerm = v.stoppedTerm(plan.Store)
 		s.Term = max(s.Started+int64(a.now), a.holders.latestTerm()+1, s.StoppedTerm+1, s.Holds.Term+1)
@@ -148,6 +156,8 @@ func (a *agreement) awaited() string {
 	switch {
 	case errors.Is(why, errClosedPort), missing == nil && why != nil:
 		return fmt.Sprintf("a connection: %v; %s", why, a.portsAdvice())
+	case missing == nil && v.Any(State.hasPlan) && !v.HasMajority(a.hosts):
+		return names(v.Where(State.hasPlan)) + " to give up the lost brokers, and to restore the job with this machine"
 	case missing == nil:
 		cut := v.Where(func(s State) bool { return s.Reached < len(a.contacts) })
 		return fmt.Sprintf("%s to reach all brokers; %s", cmp.Or(names(cut), a.hosts[0]), a.portsAdvice())
@@ -182,7 +192,7 @@ func (a *agreement) mayHaveEnded() bool {
 }
 
 // whyGiveUp returns an error if a launcher that has waited for --wait has no reason to expect a change. It does expect
-// one for a new run, and for a run that all machines have stopped together.
+// one for a new run, for a run that all machines have stopped together, and under --until-finished.
 func (a *agreement) whyGiveUp() error {
 	if why := a.unreached(); errors.Is(why, errClosedPort) {
 		return fmt.Errorf("%w: %s", why, a.portsAdvice())
@@ -198,7 +208,7 @@ func (a *agreement) whyGiveUp() error {
 			return fmt.Errorf("%w; to run the script again, %s", ErrTooLate, advice)
 		}
 	}
-	if own.End == Stopped {
+	if own.End == Stopped || a.cfg.UntilFinished {
 		return nil
 	}
 	return fmt.Errorf("no answer from %s, so this machine has probably come too late, and the job has ended; "+

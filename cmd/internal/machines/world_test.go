@@ -12,7 +12,7 @@ import (
 )
 
 // world runs the agreements of launchers in virtual time, on one goroutine. It has models of the network, of the
-// folders, and of what launchers do with their duties.
+// folders, of the job (world_job_test.go), and of what launchers do with their duties.
 type world struct {
 	t      *testing.T
 	draw   *rand.Rand
@@ -21,28 +21,33 @@ type world struct {
 	shared bool
 	config Config // the flags
 
-	launchers []*launcher // that have not exited
-	notes     map[string]Note
-	skews     map[string]time.Duration
-	cuts      map[[2]string]time.Duration // until when two hosts cannot reach each other
-	job       End                         // empty while it runs
-	run       int64
-	history   []string
+	launchers     []*launcher // that have not exited
+	notes         map[string]Note
+	skews         map[string]time.Duration
+	cuts          map[[2]string]time.Duration // until when two hosts cannot reach each other
+	disks         map[string]*disk
+	jobs          map[int64]*modelJob // by store
+	resumedAt     int                 // the step at which the job was last resumed
+	mostStores    int                 // that have trained at the same time
+	damagesWholes bool                // Whole checkpoints yield no parts.
+	run           int64
+	history       []string
 }
 
 type launcher struct {
 	*agreement
-	host      string
-	began     time.Duration
-	sockets   []*socket
-	wakes     time.Duration // It is frozen until then.
-	busy      time.Duration // It takes its next step then.
-	ticked    time.Duration
-	term      int64 // the last one that the world has seen
-	exited    bool
-	signalled bool
-	messages  int // that it has sent and received
-	pings     int
+	host        string
+	began       time.Duration
+	sockets     []*socket
+	wakes       time.Duration // It is frozen until then.
+	busy        time.Duration // It takes its next step then.
+	ticked      time.Duration
+	term        int64 // the last one that the world has seen
+	exited      bool
+	signalled   bool
+	signalledAt time.Duration
+	messages    int // that it has sent and received
+	pings       int
 }
 
 // socket is one end of a connection.
@@ -62,6 +67,7 @@ const instant = 50 * time.Millisecond
 
 func newWorld(t *testing.T, seed uint64, size int) *world {
 	w := &world{t: t, draw: rand.New(rand.NewPCG(seed, 0)), notes: map[string]Note{}, skews: map[string]time.Duration{},
+		disks: map[string]*disk{}, jobs: map[int64]*modelJob{},
 		cuts: map[[2]string]time.Duration{}, config: Config{Wait: 30 * time.Second, Limit: 5 * time.Minute, UntilFinished: true}}
 	for range size {
 		w.list = append(w.list, w.newHost())
@@ -69,8 +75,10 @@ func newWorld(t *testing.T, seed uint64, size int) *world {
 	return w
 }
 
+func hostNumber(n int) string { return fmt.Sprint("h", n) }
+
 func (w *world) newHost() string {
-	host := fmt.Sprint("h", len(w.skews))
+	host := hostNumber(len(w.skews))
 	w.skews[host] = w.upTo(time.Hour)
 	return host
 }
@@ -149,10 +157,13 @@ func (w *world) kill(l *launcher) {
 func (w *world) signal(l *launcher) {
 	w.log("%s gets a signal", l.host)
 	l.signalled = true
+	l.signalledAt = w.now
 	if l.own.Stays() && l.status.Duty == Work {
 		l.update(func(s *State) { s.Phase = Leaving })
 	} else if l.own.In(Meeting, Starting) {
 		w.kill(l)
+	} else {
+		l.update(func(s *State) { s.Notice = true })
 	}
 }
 
@@ -243,7 +254,9 @@ func (w *world) do(l *launcher, act action) {
 }
 
 func (w *world) step() {
-	w.now += instant
+	if w.now += instant; w.now%stepTime == 0 {
+		w.advanceJobs()
+	}
 	for _, l := range w.launchers {
 		if l.wakes > w.now {
 			continue
@@ -278,7 +291,7 @@ func (w *world) checkAdmission(l *launcher) {
 	}
 	w.run = l.own.Plan.Run
 	for _, old := range w.launchers {
-		if old == l || old.cfg.Place != l.cfg.Place || !old.own.hasStarted() {
+		if old == l || old.cfg.Place != l.cfg.Place || !old.own.hasStarted() || old.own.Store != l.own.Store {
 			continue
 		}
 		witnesses := 0
@@ -311,39 +324,40 @@ func (w *world) obey(l *launcher) {
 		w.remember(l)
 	}
 	switch duty := l.status.Duty; {
-	case duty == Exit, duty == HandOver:
+	case duty == Exit:
 		w.kill(l)
+	case duty == HandOver && w.hasCopies(l):
+		w.kill(l)
+	case duty == Copy && w.hasCopies(l):
+		l.update(func(s *State) { s.Copied = true })
+	case duty == HandOver, duty == Copy:
 	case duty == Return:
 		w.log("%s returns from phase %s", l.host, l.own.Phase)
 		l.meetAgain(w.holding(l.cfg.Machine))
 	case l.own.Locked && w.find(holdsLock) == nil:
 		l.update(func(s *State) { s.Locked, s.Holds = false, w.holding(l.cfg.Machine) })
-	case duty == Stop && !l.view.HasMajority(l.hosts):
+	case duty == Stop && (!l.view.HasMajority(l.hosts) || l.view.Any(func(s State) bool { return s.LacksParts })):
 		l.finish("", false)
 	case duty == Wait || !w.reachesStore(l):
 	case duty == Stop:
-		if w.log("%s stops the job", l.host); w.job == "" {
-			w.job = Stopped
-		}
-		l.finish(w.job, false)
+		l.finish(w.stopJob(l), false)
 	default:
 		w.work(l)
 	}
 }
 
 func (w *world) work(l *launcher) {
-	opener, awaited := l.view.Opener(false)
+	opener, awaited := l.view.Opener(!w.jobOf(l).known)
 	switch phase := l.own.Phase; {
 	case phase == Starting:
 		l.update(func(s *State) { s.Phase = Ready })
 	case phase == Ready && l.view.Any(func(s State) bool { return s.Job != "" }):
 		l.update(func(s *State) { s.Phase, s.Job = Training, "fit" })
 	case phase == Ready && opener == l.cfg.Place && awaited == nil:
-		if w.log("%s resumes the job", l.host); w.job == Stopped {
-			w.job = ""
+		if w.openJob(l) {
+			l.update(func(s *State) { s.Opens, s.Job = true, "fit" })
 		}
-		l.update(func(s *State) { s.Opens, s.Job = true, "fit" })
-	case phase == Training && w.job != "":
+	case phase == Training && w.jobOf(l).end != "":
 		l.update(func(s *State) { s.Phase, s.Succeeded = Serving, true })
 	}
 }
@@ -365,10 +379,10 @@ func (w *world) await(what string, within time.Duration, holds func() bool) {
 
 // trains reports whether each place has one launcher, which trains with the same store and hears all others.
 func (w *world) trains() bool {
-	return w.job == "" && len(w.launchers) == len(w.list) && w.find(func(l *launcher) bool {
+	return w.job().end == "" && len(w.launchers) == len(w.list) && w.find(func(l *launcher) bool {
 		first := w.launchers[0]
 		return len(l.view.In(Training)) < len(w.list) || l.status.Duty != Work || l.stale || l.own.Reached < w.list.Brokers() ||
-			l.own.Plan.Store != first.own.Plan.Store || !slices.Equal(l.hosts, first.hosts)
+			l.own.LacksParts || l.own.Plan.Store != first.own.Plan.Store || !slices.Equal(l.hosts, first.hosts)
 	}) == nil
 }
 

@@ -1,0 +1,290 @@
+"""Launchers that recover without a person, and runs that go back to an earlier checkpoint."""
+
+import itertools
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import time
+import unittest
+
+from cluster import long
+from listed import Machines
+from test_run import PROGRAMS
+
+TERMINATED = 128 + signal.SIGTERM
+FLAG = "--until-finished"
+PRIVATE = """
+name: fit
+federated: {clients: 100, rounds: 10, fraction_train: 0.1}
+privacy: {epsilon: 2, delta: 1e-4, clip: 1}
+"""
+
+
+class Recovery(Machines):
+    def replace_with_empty_disks(self, places):
+        for i in places:
+            lost = self.home(i)
+            self.replace(i)
+            shutil.rmtree(lost)
+        self.forget_steps()
+        for i in places:
+            self.launch(i, FLAG)
+
+    def resumes_at(self, step):
+        self.wait_for("a step", self.pulled)
+        self.completes(list(self.latest.values()), ranks=len(self.hosts))
+        self.assertEqual(min(self.pulled()), step, self.outputs())
+
+    def give_notices(self, count, places):
+        self.prepare(count)
+        self.launch_all(FLAG)
+        self.reach(13)
+        self.preempt([self.latest[i] for i in places])
+        self.assertNotIn("keep the folder", self.outputs())
+        for path in self.dir.glob("m*/runs/fit/whole/fit.tar"):  # The parts must suffice.
+            path.unlink()
+        self.replace_with_empty_disks(places)
+        self.resumes_at(13)
+
+    @long
+    def test_two_brokers_get_a_notice(self):
+        self.give_notices(4, (1, 2))
+
+    @long
+    def test_all_brokers_get_a_notice_and_have_new_addresses(self):
+        self.give_notices(5, (0, 1, 2))
+
+    def lose_parts(self, pairs):
+        """Trains past a whole checkpoint, and kills two machines that alone have a part of the later ones."""
+        self.prepare(6)
+        self.launch_all(FLAG)
+        self.reach(13)
+        self.wait_for_whole_checkpoints()
+        self.reach(23, checkpoint=20)
+        lost = self.sole_holders(20, pairs)
+        for i in lost:
+            self.latest[i].kill()
+        return lost
+
+    def damage_whole_checkpoint(self, i):
+        path = self.folder(i) / "whole/fit.tar"
+        os.truncate(path, path.stat().st_size * 3 // 4)
+
+    @long
+    def test_two_brokers_lose_power(self):
+        self.replace_with_empty_disks(self.lose_parts(itertools.combinations(range(3), 2)))
+        self.resumes_at(10)
+        for launcher in self.latest.values():
+            self.says(launcher, r"restored at step 10, .* about 1\d steps are repeated")
+        self.assertTrue(list(self.dir.glob("m*/runs/fit/cluster/ps-*/fit/left-behind/gen-*-20.shard-*.db")))
+
+    @long
+    def test_a_broker_and_another_lose_power(self):
+        lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
+        self.damage_whole_checkpoint(min({0, 1, 2} - set(lost)))  # The other broker's file is taken then.
+        self.replace_with_empty_disks(lost)
+        self.resumes_at(10)
+        self.says(self.latest[5], "warning: the whole checkpoint .* cannot be read")
+
+    @long
+    def test_damaged_whole_checkpoints_end_the_run(self):
+        lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
+        for i in range(3):
+            self.damage_whole_checkpoint(i)
+        self.replace_with_empty_disks(lost)
+        self.ends(self.latest.values(), 1)
+        self.says(self.latest[5], "no checkpoint is complete")
+        self.assertEqual(self.pulled(), [])
+
+    @long
+    @unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
+    def test_copies_fail_on_a_full_disk(self):
+        self.prepare(3, gate=10)  # The stop then writes no checkpoint.
+        server = self.folder(0) / "cluster/ps-1"
+        server.mkdir(parents=True)
+        (self.folder(0) / "cluster/machines.lock").touch()
+        program = self.program
+        self.program = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size=8m none {server} && exec "$@"', "sh", *program]
+        a = self.launch(0)
+        self.program = program
+        b, c = self.launch(1), self.launch(2)
+        self.reach(10, on=1)
+        subprocess.run(["sh", "-c", f"cat /dev/zero > /proc/{a.process.pid}/root{server}/filler"], capture_output=True)
+        for launcher in b, c:
+            launcher.terminate()
+        self.ends([b, c], TERMINATED)
+        self.assertIn("warning: keep the folder runs/fit", b.output + c.output)
+
+    def network(self):
+        """Returns the start of a command that runs in a new network namespace."""
+        holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.addCleanup(holder.communicate)
+        holder.stdout.readline()
+        return ["nsenter", f"--target={holder.pid}", "--net"]
+
+    @long
+    @unittest.skipUnless(os.geteuid() == 0 and shutil.which("ip"), "NOT RUN: a partition needs root and iproute2")
+    def test_the_older_store_ends_when_the_partition_heals(self):
+        self.prepare(3)
+        self.hosts = ["10.9.0.1", "10.9.0.2", "10.9.0.3"]
+        near, far, program = self.network(), self.network(), self.program
+
+        def ip(side, line):
+            subprocess.run([*side, "ip", *line.split()], check=True)
+
+        def launch(side, i):
+            self.program = [*side, *program]
+            return self.launch(i, FLAG)
+
+        def reaches(side, home, step):
+            said = subprocess.run([*side, *program, "status", "fit", "--json"], cwd=home, env=self.env, capture_output=True)
+            return json.loads(said.stdout or "{}").get("step") == step
+
+        ip(near, f"link add wire type veth peer name wire netns {far[1].split('=')[1]}")
+        for side, numbers in (near, (1, 100, 101)), (far, (2, 3)):
+            for line in *(f"address add 10.9.0.{n}/24 dev wire" for n in numbers), "link set lo up", "link set wire up":
+                ip(side, line)
+        a, old, old_home = launch(near, 0), [launch(far, 1), launch(far, 2)], self.home(1)
+        self.wait_for_whole_checkpoints()
+        self.wait_for("step 13", lambda: reaches(near, self.home(0), 13), every=0.5)
+        ip(far, "link set wire down")
+        self.says(a, "does not answer")
+        for i in 1, 2:
+            self.replace(i)
+        new = [launch(near, 1), launch(near, 2)]
+        self.gate(33)
+        for side, home in (near, self.home(0)), (far, old_home):
+            self.wait_for("step 33 in both stores", lambda: reaches(side, home, 33), every=0.5)
+        files = {path: path.read_bytes() for i in range(3) for path in self.folder(i).glob("cluster/ps-*/fit/gen-*-20.*.db")}
+        self.forget_steps()
+        ip(far, "link set wire up")
+        self.ends(old, 1)
+        self.says(old[0], "has replaced this machine")
+        self.assertTrue(files and all(path.read_bytes() == content for path, content in files.items()))
+        self.completes([a, *new], ranks=3)
+        self.assertGreaterEqual(min(self.pulled()), 33, self.outputs())
+
+    @long
+    def test_a_private_job_keeps_the_refusal(self):
+        self.prepare(2)
+        job = self.dir / "private.yaml"
+        job.write_text(PRIVATE)
+        submit = [PROGRAMS["TRIBUTARY_PS"], "submit", str(job)]
+        self.script(f"import subprocess, time\nsubprocess.run({submit})\ntime.sleep(3600)\n")
+        a, b = self.launch_all(FLAG)
+        self.wait_for("the job", (self.folder(1) / "cluster/ps-2/fit/submitted.json").exists)
+        a.kill()
+        self.says(b, "no broker answers|does not answer")
+        self.replace_with_empty_disks([0])
+        self.says(self.latest[0], "store was lost")
+        self.assertTrue(b.runs and "resumes it" not in b.output)
+
+    @long
+    def test_a_machine_keeps_trying_while_others_train(self):
+        self.prepare(2, steps=2000, gate=2000, pace=0.2)
+        script = self.dir / "fit.py"
+        script.write_text("import os\nassert not os.path.exists('no-driver')\n" + script.read_text())
+        (self.home(1) / "no-driver").touch()
+        a, b = self.launch_all(FLAG)
+        self.says(b, "(?s)tries again in 10s.*tries again in 20s")
+        (self.home(1) / "no-driver").unlink()
+        self.wait_for("a step on the second machine", lambda: self.pulled(1))
+        for i in 0, 1:
+            (self.dir / f"fail-{i}").touch()
+        self.ends([a, b], 1)
+
+
+class GoingBack(Machines):
+    def whole_step(self, i):
+        listing = subprocess.run(["tar", "-tf", self.folder(i) / "whole/fit.tar"], capture_output=True, text=True).stdout
+        return max(map(int, re.findall(r"gen-\d+-(\d+)\.", listing)), default=0)
+
+    def refusal(self, i, *args):
+        said = subprocess.run([*self.program, *args], cwd=self.home(i), env=self.env, text=True, capture_output=True)
+        self.assertEqual(said.returncode, 1, said.stdout)
+        return said.stderr
+
+    def stop(self, launchers):
+        self.command(0, "stop", "fit")
+        self.gate(max(self.pulled()) + 1)
+        self.ends(launchers, 0)
+
+    def test_a_halted_run_goes_back_once(self):
+        self.prepare(1, gate=40)
+        script = self.dir / "fit.py"
+        healthy = script.read_text()
+        script.write_text(healthy.replace('{"w": work.params["w"] -', '{"w": (np.nan if work.step == 25 else work.step > 12) -'))
+        halted = self.unlisted()
+        self.ends([halted], 1)
+        command = re.search(r"halted: .* first run: \S+ (resume \S+ --from) start\|10\|20\n\Z", halted.output)
+        self.assertTrue(command, halted.output)
+        self.assertIn("--from start|10|20;", self.refusal(0, "resume", "fit", "--from", "15"))
+        self.assertIn("resumes from the start", self.command(0, *shlex.split(command[1]), "start"))
+        self.assertRegex(self.command(0, "status", "fit"), r"--from start\|10\|20\nrequested .* back to the start")
+        script.write_text(healthy)
+        self.gate(3)
+        self.forget_steps()
+        first = self.unlisted()
+        self.wait_for("step 3", lambda: 3 in self.pulled())
+        self.preempt([first])
+        self.forget_steps()
+        self.completes([self.unlisted()], ranks=1)
+        self.assertEqual(min(self.pulled()), 3)
+
+    @long
+    def test_a_request_counts_on_any_machine_until_the_next_step(self):
+        self.prepare(4)
+        launchers = self.launch_all()
+        self.reach(23, checkpoint=20)
+        self.stop(launchers)
+        self.assertIn("resumes from step 20", self.command(3, "resume", "fit", "--from", "20"))
+        self.forget_steps()
+        launchers = self.launch_all()
+        self.says(launchers[3], "has gone back to step 20")
+        self.reach(22, checkpoint=20)
+        self.assertEqual(min(self.pulled()), 20)
+        self.stop(launchers)
+        self.command(3, "resume", "fit", "--from", "20")
+        self.forget_steps()
+        launchers = [self.launch(i) for i in range(3)]
+        self.reach(26, checkpoint=20)
+        late = self.launch(3)
+        self.says(late, "warning: .* does not go back to step 20")
+        self.assertEqual(min(self.pulled()), 22)
+        self.command(3, *shlex.split(re.search(r"repeat: \S+ (.*)", late.output)[1]))
+        self.completes([*launchers, late], ranks=4)
+        self.assertEqual(min(self.pulled()), 20)
+
+    @long
+    def test_whole_checkpoints_are_hourly_and_follow_the_history(self):
+        self.prepare(3, steps=60, checkpoint={"every": 10, "keep": 3})
+        a, b, c = self.launch_all()
+        self.reach(13)
+        self.wait_for_whole_checkpoints()
+        self.reach(33, checkpoint=30)
+        for i in 0, 2:
+            os.utime(self.folder(i) / "whole/fit.tar", (time.time() - 3601,) * 2)
+        self.wait_for("the hourly checkpoints", lambda: self.whole_step(0) == self.whole_step(2) == 30)
+        self.assertEqual(self.whole_step(1), 10)
+
+        c.kill()  # It is absent while the job goes back, and while later timelines begin beyond its whole checkpoint.
+        self.reach(34, checkpoint=30)
+        self.command(0, "resume", "fit", "--from", "20")
+        self.wait_for("the replacement of the abandoned file", lambda: self.whole_step(0) == 20)
+        self.reach(43, checkpoint=40)
+        abandoned = (self.folder(2) / "whole/fit.tar").read_bytes()
+        c = self.launch(2)
+        self.wait_for("that on the machine that was absent", lambda: self.whole_step(2) >= 40)
+        self.assertEqual(self.whole_step(1), 10)
+        self.wait_for_health()
+        self.preempt([a, b, c])
+
+        (self.folder(2) / "whole/fit.tar").write_bytes(abandoned)
+        for path in self.folder(2).glob("cluster/ps-3/fit/gen-*.db"):
+            path.rename(path.with_suffix(".away"))
+        self.assertIn("has no whole checkpoint", self.refusal(2, "model", "fit"))
+        self.completes(self.launch_all(), ranks=3)
