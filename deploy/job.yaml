@@ -7,9 +7,15 @@
 #
 # For another number of pods, change completions, parallelism and --machines.
 #
+# Three pods run the brokers, and no two of them should fail together, so the pods spread over the nodes.
+#
+# A Job with a podFailurePolicy replaces a pod only when that has fully ended. So a pod on an unreachable node is not
+# replaced until the node is deleted (kubectl delete node NAME). The other pods keep training meanwhile, if two brokers
+# are among them.
+#
 # What was tested: these commands ran on Kubernetes 1.34, with a numpy script and two nodes in namespaces of one machine.
 # After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
-# NOT tested: NFS, GPUs and PyTorch pods.
+# NOT tested: NFS, GPUs, PyTorch pods, and the spreading of the pods.
 
 apiVersion: v1
 kind: Service
@@ -39,6 +45,20 @@ spec:
     spec:
       subdomain: train
       restartPolicy: Never
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule would leave a pod pending when only full nodes have none.
+          labelSelector: {matchLabels: {job-name: train}}
+      affinity: # Three nodes may have four pods, so the brokers also avoid each other.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {job-name: train}
+                  matchExpressions: [{key: batch.kubernetes.io/job-completion-index, operator: In, values: ["0", "1", "2"]}]
       terminationGracePeriodSeconds: 120 # for a checkpoint
       automountServiceAccountToken: false
       enableServiceLinks: false
