@@ -1,30 +1,38 @@
-"""Runs that released versions stopped on three listed machines resume with today's launcher."""
+"""Runs of Python scripts that released versions stopped resume with today's package."""
 
 import pathlib
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
 import time
 
+from cluster import LONG
 from listed import Machines
+from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
+LATEST = "9d5201bf.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
-def has_machines(archive):
-    with tarfile.open(archive) as files:
-        return "store/machines" in files.getnames()
+def archives_with(folder):
+    def has_folder(archive):
+        with tarfile.open(archive) as files:
+            return f"store/{folder}" in files.getnames()
+
+    return sorted(filter(has_folder, RELEASED.glob("*.tar.gz")))
 
 
 class Released(Machines):
     def test_three_machines_resume(self):
-        archives = sorted(filter(has_machines, RELEASED.glob("*.tar.gz")))
+        archives = archives_with("machines")
         self.assertTrue(archives)
         for archive in archives:
-            with self.subTest(archive.name):
-                self.resume(archive)
+            if LONG or archive.name == LATEST:
+                with self.subTest(archive.name):
+                    self.resume(archive)
 
     def resume(self, archive):
         self.prepare(3)
@@ -41,3 +49,29 @@ class Released(Machines):
         output = "".join(launcher.output for launcher in launchers)
         self.assertEqual(min(map(int, re.findall(r"pulled (\d+)", output))), 13, output)
         self.assertEqual(self.result(output), self.result((self.dir / "final/fit.txt").read_text()))
+
+
+class OwnClients(Launch):
+    def stores(self, name):
+        """Unpacks the folder `name` of each release that has it, and yields its path and the expected result."""
+        archives = archives_with(name)
+        self.assertTrue(archives)
+        shutil.copy(RELEASED / "jobs/own.py", self.dir)
+        for archive in archives:
+            home = self.dir / archive.name
+            home.mkdir()
+            subprocess.run(["tar", "xzf", archive, f"store/{name}", f"final/{name}.txt"], cwd=home, check=True)
+            yield str(home / "store" / name), (home / f"final/{name}.txt").read_text().split()[-1]
+
+    def assert_resumed(self, output, first_round, result):
+        self.assertEqual(min(map(int, re.findall(r"round (\d+)$", output, re.M))), first_round, output)
+        self.assertEqual(set(re.findall(r"result (\w+)$", output, re.M)), {result}, output)
+
+    def test_a_simulation_resumes_with_the_states_of_its_clients(self):
+        for folder, result in self.stores("clients"):
+            command = [sys.executable, "own.py", "simulate", folder]
+            self.assert_resumed(subprocess.check_output(command, cwd=self.dir, env=self.env, text=True), 7, result)
+
+    def test_nodes_resume(self):
+        for folder, result in self.stores("nodes"):
+            self.assert_resumed(self.run_to_end("-n", "2", "--dir", folder, "own.py", "nodes"), 21, result)

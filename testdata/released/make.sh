@@ -113,7 +113,7 @@ cluster() { # FOLDER: in whole, all jobs go to their end
 cluster whole
 cluster store
 
-# A cluster that is killed when it has decided on a timed checkpoint, which waits for frozen workers.
+# A cluster that is killed while a timed checkpoint waits for frozen workers.
 killed() {
 	cp final/tensors.safetensors final/timed.safetensors # The two jobs compute the same.
 	serve store/killed
@@ -130,13 +130,13 @@ killed() {
 	wait
 	broker=
 	servers=
+	if ps fields checkpoint.extra >/dev/null 2>&1; then return; fi # From then on, a timed checkpoint takes no decision.
 	tail -qn 1 store/killed/ps-*/timed/decisions.jsonl | grep "checkpoint.after has passed" ||
 		{ echo "timed was not killed during a timed checkpoint: try again" >&2 && exit 1; }
 }
 
 # A run on three listed machines with a folder each, which SIGTERM stops at step 13.
 machines() {
-	export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
 	ps run --python "${PYTHON:-python3}" --ranks 3 --bundle 1 fit.py | grep '] result ' >final/fit.txt
 	for i in 0 1 2; do
 		home=store/machines/m$i
@@ -158,10 +158,31 @@ machines() {
 	launchers=
 	grep "stopped at step 13" launchers.log
 }
+
+# The user's own clients: a simulation that is interrupted in round 7, and nodes that SIGTERM stops in round 25.
+own() {
+	python=${PYTHON:-python3}
+	"$python" own.py simulate whole/clients | grep '^result ' >final/clients.txt
+	PAUSE_AT=7 "$python" own.py simulate store/clients 2>&1 | grep KeyboardInterrupt
+	ps run --python "$python" --dir whole/nodes own.py nodes | grep '] result ' >final/nodes.txt
+	PAUSE_AT=25 ps run --python "$python" --dir store/nodes own.py nodes >nodes.log 2>&1 &
+	launchers=$!
+	until grep -q "round 25" nodes.log; do
+		kill -0 $launchers || { cat nodes.log && exit 1; }
+		sleep 0.1
+	done
+	kill -TERM $launchers
+	wait
+	launchers=
+	grep "stopped at round 20" nodes.log
+}
+
+export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
 if ps fields checkpoint.after >/dev/null 2>&1; then
 	killed
 	machines
 fi
+if grep -qs run_nodes "$checkout/python/tributary/__init__.py"; then own; fi
 
 find store -name '*.png' -exec rm {} +
 tar czf "$here/$(basename "$checkout").tar.gz" store final
