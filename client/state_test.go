@@ -82,6 +82,21 @@ func TestStateOverTheBudgetHaltsTheJob(t *testing.T) {
 	}
 }
 
+func TestStateThatChangesInFlight(t *testing.T) {
+	x, body := withStates(t, newServers), []byte("body")
+	if err := x.pushState(nil, body); err != nil {
+		t.Fatal(err)
+	}
+	mismatch := wire.Header{Kind: wire.Ack, Step: 1, Code: wire.ErrBadCRC}
+	if x.fromShard(0, mismatch, nil); x.s.Err() != nil {
+		t.Fatalf("the state is intact, and the session ends: %v", x.s.Err())
+	}
+	body[0]++
+	if x.fromShard(0, mismatch, nil); x.s.Err() == nil || !strings.Contains(x.s.Err().Error(), "its state changed while it was sent") {
+		t.Errorf("got %v", x.s.Err())
+	}
+}
+
 func (x *script) load(part wire.StatePart) {
 	x.out = append(x.out, x.s.loadState(stateKey{0, 3, part}, x.now)...)
 }

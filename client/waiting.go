@@ -46,7 +46,7 @@ func (s *Session) Waiting(now time.Duration) string {
 			return s.describeSilence(k, now-at)
 		}
 	}
-	if text := s.pushes.stateWait(); text != "" && !s.pulls.isUsualStep(now) {
+	if text := s.pushes.describeUpload(); text != "" && !s.pulls.isUsualStep(now) {
 		return text
 	}
 	return s.joining.waitText

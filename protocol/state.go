@@ -1,27 +1,6 @@
 package protocol
 
-import (
-	"cmp"
-	"hash/crc32"
-
-	"tributary/comm/wire"
-)
-
-// StateID is a fingerprint of a rank's opaque state: its length and two fast checksums. A State message that carries a
-// StateID instead of a payload means that the state is unchanged.
-//
-// Deprecated: Use [wire.SameState].
-type StateID struct {
-	Count, CRC uint32
-	Seq        uint64
-}
-
-// IdentifyState returns the fingerprint of a rank's opaque state.
-//
-// Deprecated: Workers and shards no longer use it.
-func IdentifyState(state []byte) StateID {
-	return StateID{uint32(len(state)), wire.Checksum(state), uint64(crc32.ChecksumIEEE(state))}
-}
+import "cmp"
 
 // StateBudget says how much of a job's memory budget is left for the states of ranks on one server, in bytes.
 type StateBudget struct {

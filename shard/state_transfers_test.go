@@ -174,7 +174,7 @@ func TestStateThatChangesInFlight(t *testing.T) {
 	s.offer(x)
 	x.parts[wire.StateBody].Data[0]++
 	s.serve(x, math.MaxInt)
-	if h := s.last(); h.Code != wire.ErrBadShape || !strings.Contains(h.Text, "changed while it was sent") || s.shards[0].states.has(0, 1) {
+	if h := s.last(); h.Code != wire.ErrBadCRC || s.shards[0].states.has(0, 1) {
 		t.Errorf("got %+v", h)
 	}
 }

@@ -1,6 +1,9 @@
 package wire
 
 import (
+	"bytes"
+	"math"
+	"math/bits"
 	"reflect"
 	"testing"
 
@@ -32,4 +35,20 @@ func TestPieceViews(t *testing.T) {
 			t.Errorf("the reply to %+v is accepted with another payload", q)
 		}
 	}
+}
+
+func FuzzOfferedState(f *testing.F) {
+	f.Add(OfferedState{{Len: 5, Sum: 6}, {Len: math.MaxUint64}}.Payload(), int64(10))
+	f.Add(OfferedState{{Len: 5}, {Len: 5, Sum: 7}}.Payload(), int64(10))
+	f.Add([]byte("short"), int64(0))
+	f.Fuzz(func(t *testing.T, payload []byte, limit int64) {
+		o, ok := OfferedStateOf(payload)
+		if !ok || limit < 0 {
+			return
+		}
+		total, carry := bits.Add64(o[StateHead].Len, o[StateBody].Len, 0)
+		if !bytes.Equal(o.Payload(), payload) || o.Fits(limit) != (carry == 0 && total <= uint64(limit)) {
+			t.Errorf("%x is %+v; within %d bytes: %v", payload, o, limit, o.Fits(limit))
+		}
+	})
 }

@@ -65,6 +65,9 @@ func (p *Pipeline) live() (server, worker int64) {
 		roles++
 	}
 	worker = (versions+ranks*roles*p.depth())*params + p.exchangeBytes(ranks)
+	if p.Network == nil { // A rank's large state stays until its step is applied, and is the source of the next one.
+		worker += protocol.HeapBytes(ranks * (p.depth() + 1) * p.largeState)
+	}
 	if s.HasBundles() { // The mean of each whole bundle stays until it is applied.
 		worker += ranks / int64(s.Bundle) * roles * p.depth() * params
 	}

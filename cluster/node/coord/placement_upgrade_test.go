@@ -48,5 +48,8 @@ func TestBeginRecordsSharedAbilities(t *testing.T) {
 		if led := o.c.led; led.Timeline != 2 || led.Abilities != want {
 			t.Errorf("beside a server with %b, timeline %d has the abilities %b, want %b", other, led.Timeline, led.Abilities, want)
 		}
+		if got := o.c.led.Oldest; (got == ps2.Node) != (other == 0) || got == ps1.Node {
+			t.Errorf("beside a server with %b, %q is named as the oldest", other, got)
+		}
 	}
 }
