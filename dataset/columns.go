@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"tributary/optim"
 )
 
 // These are the values of [Source.Missing], which selects how missing cells are handled.
@@ -43,9 +41,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	if err != nil {
 		errs = append(errs, err)
 	}
-	owner := v.find(s.Client)
-	if s.Client != "" && (owner < 0 || owner == v.label) {
-		errs = append(errs, fmt.Errorf("data.client: want a column other than the label, got %q; there are %s", s.Client, list(v.titles(), 100)))
+	owner, err := s.owner(v)
+	if err != nil {
+		errs = append(errs, err)
 	}
 	reserved, wrong := s.named(v)
 	errs = append(errs, wrong...)
@@ -210,34 +208,11 @@ func yamlList(names []string) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_. -]*$`)
 
-// matching says which columns the patterns of a field name.
-func (v *survey) matching(field string, patterns []string) ([]bool, error) {
-	out := make([]bool, len(v.columns))
-	names := v.titles()
-	for _, p := range patterns {
-		some := false
-		for i, name := range names {
-			if optim.Match(p, name) {
-				out[i], some = true, true
-			}
-		}
-		if !some {
-			return out, fmt.Errorf("%s: %q matches no column (* stands for any characters, ? for one); there are %s", field, p, list(names, 100))
-		}
-	}
-	return out, nil
-}
-
 func (v *survey) titles() (names []string) {
 	for i := range v.columns {
 		names = append(names, v.title(i))
 	}
 	return names
-}
-
-// find is the column of that title; −1 if there is none.
-func (v *survey) find(title string) int {
-	return slices.IndexFunc(v.titles(), func(t string) bool { return title != "" && t == title })
 }
 
 // isIndex reports whether a column counts the rows.

@@ -21,6 +21,21 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 	return s.readDataFile(data, sum)
 }
 
+// readWithLineEnds is like readDataFile, but it first tries a file that has both CR and LF as if only LF ended its lines.
+// Releases up to 0.5.0 did that, and a file that can be read in that way keeps its digest.
+func (s *Source) readWithLineEnds(data *dataFile, sum *Summary) (*Examples, *Schema, error) {
+	if data.hasCRLines {
+		earlier, trial := *data, *sum
+		earlier.keepsCR = true
+		if d, schema, err := s.readDataFile(&earlier, &trial); err == nil {
+			*sum = trial
+			sum.Notes = append(sum.Notes, "carriage returns are read as part of cells: if they end lines, save the file with one kind of line end")
+			return d, schema, nil
+		}
+	}
+	return s.readDataFile(data, sum)
+}
+
 // readDataFile reads a data frame in two passes: what its columns are, then the numbers,
 // each at its place. Values are as in the file; what is missing is NaN.
 func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema, error) {
@@ -47,7 +62,8 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 	defer r.close()
 	d := &Examples{Dim: schema.Dim(), Classes: len(schema.Classes)}
 	d.X, d.Y = make([]float32, v.rows*d.Dim), make([]int32, v.rows)
-	owners, owner := map[string]int32{}, v.find(s.Client)
+	owners := map[string]int32{}
+	owner, _ := s.owner(v) // schema has reported what is wrong
 	if owner >= 0 {
 		d.Owner = make([]int32, v.rows)
 	}

@@ -82,7 +82,7 @@ func (p *partsTable) inspectFirst(label string) (*dataFile, error) {
 	}
 	p.names, p.width, p.types, p.separator = slices.Clone(first), len(first), slices.Clone(r.types), r.separator
 	p.source.Separator = string(r.separator)
-	if r.named || len(first) == 1 && !isDigits(first[0]) || slices.Contains(first, label) && label != "" && !isDigits(label) {
+	if r.named || len(first) == 1 && !isDigits(first[0]) || hasLabel(first, label) {
 		return data, nil
 	}
 	probe := p.source
@@ -92,6 +92,15 @@ func (p *partsTable) inspectFirst(label string) (*dataFile, error) {
 		p.names = nil
 	}
 	return data, err
+}
+
+// hasLabel reports whether the first line of a part has the label's name, which makes that line a header.
+func hasLabel(first []string, label string) bool {
+	if label == "first" || label == "last" { // These are positions, so a cell such as "Last" proves nothing.
+		return slices.Contains(first, label)
+	}
+	at, _ := findColumn(first, label) // The survey reports a name that fits twice.
+	return at >= 0 && !isDigits(label)
 }
 
 // mergeTypes makes a column one of text if the given part stores it as text. A part whose cells are all null has no type.

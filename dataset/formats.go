@@ -25,6 +25,9 @@ type dataFile struct {
 	keys    []string    // The columns of JSON objects.
 	parts   *partsTable // It is nil unless the data frame is a folder, which has no opener.
 	numbers [][]bool    // The cells that a workbook stores as numbers.
+
+	hasCRLines bool // The first rows of a CSV file show that CR ends some lines, and LF others.
+	keepsCR    bool // Such a file is read as if only LF ended a line.
 }
 
 // openPath opens the data frame in the source's file or folder.
@@ -73,10 +76,13 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 	}
 	head, _ := br.Peek(br.Buffered())
 	if !isObjects(head) {
+		data := &dataFile{open: open, format: formatCSV}
+		given, _ := Separator(s.Separator) // It is 0 if none is set. newRows reports a wrong one.
+		_, data.hasCRLines = endsLinesWithCR(head, given)
 		if s.reading() < 2 {
-			return &dataFile{open: open, format: formatCSV}, nil
+			return data, nil
 		}
-		return &dataFile{open: open, format: formatCSV}, notATable(head)
+		return data, notATable(head)
 	}
 	keys, err := objectKeys(s.objects(br, g))
 	return &dataFile{open: open, format: formatJSON, keys: keys}, err
@@ -118,7 +124,7 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 	}
 	if data.format == formatJSON {
 		t = objectRows(s.objects(br, g), data.keys)
-	} else if t, err = newRows(br, separator, s.Label == "" || s.Label == "last"); err != nil {
+	} else if t, err = newRows(br, csvOptions{separator: separator, last: s.Label == "" || s.Label == "last", keepsCR: data.keepsCR}); err != nil {
 		return nil, err
 	}
 	if len(data.numbers) > 0 {
@@ -129,7 +135,8 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 }
 
 // ReadAsCSV returns a data frame in any format that [Source] reads as the text of a CSV file, for callers that interpret the cells themselves.
-// A CSV file keeps its bytes, unless it is compressed or in UTF-16. Files of more than 1 GiB are refused.
+// A CSV file keeps its bytes, unless it is compressed, is in UTF-16, or ends some lines with CR and others with LF.
+// Files of more than 1 GiB are refused.
 func ReadAsCSV(path string) ([]byte, error) {
 	var b []byte
 	var err error
@@ -155,17 +162,25 @@ func asCSV(b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if data.format == formatCSV {
-		if !isUTF16(b) {
-			return b, nil
-		}
+	if data.format != formatCSV {
+		return s.writeCSV(data)
+	}
+	if isUTF16(b) {
 		text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes))
 		if err != nil {
 			return nil, err
 		}
-		return readAll(text)
+		if b, err = readAll(text); err != nil {
+			return nil, err
+		}
 	}
-	return s.writeCSV(data)
+	if !bytes.Contains(b, []byte("\n")) {
+		return b, nil
+	}
+	if separator, ok := endsLinesWithCR(b, 0); ok {
+		return withLineFeeds(b, separator), nil
+	}
+	return b, nil
 }
 
 // writeCSV returns the rows of a data frame as text.

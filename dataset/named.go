@@ -20,9 +20,9 @@ type named struct {
 // named finds the columns by name, in alphabetical order.
 func (s *Source) named(v *survey) (out []named, errs []error) {
 	for _, name := range slices.Sorted(maps.Keys(s.Columns)) {
-		at := v.find(s.Columns[name])
-		if at < 0 || at == v.label {
-			errs = append(errs, fmt.Errorf("data.columns.%s: want a column other than the label, got %q; there are %s", name, s.Columns[name], list(v.titles(), 100)))
+		at, err := v.sideColumn("data.columns."+name, s.Columns[name])
+		if err != nil {
+			errs = append(errs, err)
 			continue
 		}
 		c, n := &v.columns[at], named{beside: Beside{Name: name, Width: 1}, at: at, read: v.numbersOrWords(at), key: v.key, words: map[string]float64{}}

@@ -236,7 +236,7 @@ func (r *Reader) whole(s *Schema, source *Source, data *dataFile) error {
 
 // openCSV prepares r to read the rows of a CSV file.
 func (r *Reader) openCSV(s *Schema, g *guard, text *textReader, separator string) error {
-	t, err := newRows(r.buffer, separator, false)
+	t, err := newRows(r.buffer, csvOptions{separator: separator})
 	if err != nil {
 		return err
 	}

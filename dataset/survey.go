@@ -115,7 +115,8 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 	for _, cell := range row {
 		v.first = append(v.first, strings.Clone(cell))
 	}
-	if v.label, err = labelAt(v.first, s.Label); err != nil {
+	var labelName string
+	if v.label, labelName, err = labelAt(v.first, s.Label); err != nil {
 		return nil, err
 	}
 	for i := range v.columns {
@@ -156,7 +157,7 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 		v.repeats = r.header.repeats
 	}
 	v.blank, v.notes = r.blank, r.notes()
-	if v.header = r.named || header || words == nil && v.isHeader(s.Label); !v.header {
+	if v.header = r.named || header || words == nil && v.isHeader(labelName); !v.header {
 		if class := v.first[v.label]; v.reading >= 2 && v.repeats == 0 && v.startsWithNewClass() {
 			v.notes = append(v.notes, fmt.Sprintf("line %d is read as the only example of the class %q: if it is a header, name the label with data.label", v.firstLine, class))
 		}
@@ -195,32 +196,25 @@ func (v *survey) key(word string) string {
 	return fold(word)
 }
 
-// labelAt finds the column to predict: first, last, a number
-// counted from 1 or a name in the first line. Without a word it is the last.
-func labelAt(first []string, label string) (int, error) {
+// labelAt finds the column to predict: first, last, a number counted from 1 or a name in the first line. Without a word
+// it is the last. It also returns label, in the file's spelling if it is a name.
+func labelAt(first []string, label string) (at int, spelled string, err error) {
 	switch label {
 	case "", "last":
-		return len(first) - 1, nil
+		return len(first) - 1, label, nil
 	case "first":
-		return 0, nil
+		return 0, label, nil
 	}
 	if n, err := strconv.Atoi(label); err == nil && n >= 1 && n <= len(first) {
-		return n - 1, nil
+		return n - 1, label, nil
 	}
-	if i := slices.Index(first, label); i >= 0 {
-		return i, nil
+	if at, err = findColumn(first, label); err != nil {
+		return 0, "", fmt.Errorf("data.label: %w", err)
 	}
-	return 0, fmt.Errorf("no column %q in the first line, which has %s", label, list(first, 20))
-}
-
-// list names up to most things.
-func list(names []string, most int) string {
-	more := ""
-	if len(names) > most {
-		more = fmt.Sprintf(" and %d more", len(names)-most)
-		names = names[:most]
+	if at < 0 {
+		return 0, "", fmt.Errorf("no column %q in the first line, which has %s", label, list(first, 20))
 	}
-	return strings.Join(names, ", ") + more
+	return at, first[at], nil
 }
 
 // add notes a row. numbers is as in [rowReader].

@@ -3,6 +3,7 @@ package dataset
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 // them, as spreadsheets and statistics programs write them, or JSON objects.
 type rowReader struct {
 	read       func() (row []string, line int, err error)
+	splitAtCR  func() bool // It is [csvRecords.splitAtCR], or nil.
 	guard      *guard
 	text       *textReader
 	separator  rune
@@ -100,39 +102,43 @@ func openText(f io.Reader) (*bufio.Reader, *guard, *textReader, error) {
 	return br, g, text, nil
 }
 
-// newRows tells the form of a text from what br has read of it, and reads on
-// from its beginning. separator is as in [Source]. With last, the last column is
-// one that has a name or a cell.
-func newRows(br *bufio.Reader, separator string, last bool) (*rowReader, error) {
+// csvOptions say how newRows reads a text.
+type csvOptions struct {
+	separator string // as in [Source]
+	last      bool   // The last column is one that has a name or a cell.
+	keepsCR   bool   // Only LF ends a line.
+}
+
+// newRows tells the form of a text from what br has read of it, and reads on from its beginning.
+func newRows(br *bufio.Reader, o csvOptions) (t *rowReader, err error) {
+	t = &rowReader{}
+	if o.separator != "" {
+		if t.separator, err = Separator(o.separator); err != nil {
+			return nil, err
+		}
+	}
 	head, _ := br.Peek(br.Buffered())
+	if separator, ok := endsLinesWithCR(head, t.separator); ok && !o.keepsCR {
+		t.separator = separator
+		br = bufio.NewReaderSize(&lineFeeder{r: br, separator: separator}, headBytes)
+		_, _ = br.Peek(1) // This moves the head into the new buffer.
+		head, _ = br.Peek(br.Buffered())
+	}
 	head, skip, hint := beginning(head)
-	t := &rowReader{}
 	if _, err := br.Discard(skip); err != nil {
 		return nil, err
 	}
-	var err error
-	switch {
-	case separator != "":
-		if t.separator, err = Separator(separator); err != nil {
-			return nil, err
-		}
-	case hint != 0:
-		t.separator = hint
-	default:
+	if t.separator = cmp.Or(t.separator, hint); t.separator == 0 {
 		t.separator = findSeparator(head)
 	}
 	t.top = findTop(head, t.separator)
-	if last {
+	if o.last {
 		t.width = t.top.width
 	}
-	c := newCSV(br, t.separator)
-	t.read = func() ([]string, int, error) {
-		row, err := c.Read()
-		if err != nil {
-			return nil, 0, err
-		}
-		line, _ := c.FieldPos(0)
-		return row, line, nil
+	records := newCSVRecords(br, t.separator)
+	t.read = records.read
+	if !o.keepsCR {
+		t.splitAtCR = records.splitAtCR
 	}
 	return t, nil
 }
@@ -179,13 +185,15 @@ func separatorName(r rune) string {
 	return strconv.QuoteRune(r)
 }
 
+const commonSeparators = "\t;|,"
+
 // findSeparator returns the first of tab, semicolon, bar and comma that cuts all
 // of the first lines into as many cells. The comma comes last: it may be a
 // decimal one. If none does, there may be lines above the data frame.
 func findSeparator(head []byte) rune {
 	const lines = 10
 	for _, above := range []int{0, maxTop} {
-		for _, sep := range "\t;|," {
+		for _, sep := range commonSeparators {
 			rows := headRows(head, sep, lines+above)
 			for above > 0 && len(rows) > 2 && len(rows[0]) != len(rows[len(rows)-1]) {
 				rows = rows[1:]
@@ -272,6 +280,9 @@ func (t *rowReader) next() ([]string, error) {
 		}
 		if len(row) > t.width && filled(row[t.width:]) == 0 { // separators at the end of the line
 			row = row[:t.width]
+		}
+		if len(row) != t.width && t.splitAtCR != nil && t.splitAtCR() {
+			continue
 		}
 		if len(row) != t.width {
 			return nil, fmt.Errorf("line %d has %d cells, the first one %d%s", t.line, len(row), t.width, openQuote(row))

@@ -1,7 +1,6 @@
 package dataset
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -43,9 +42,13 @@ const (
 // applyTypes marks the columns that the file declares as text or as an index. Side columns such as weights are exempt
 // from text, because words there would silently be numbered.
 func (v *survey) applyTypes(s *Source, types []ColumnType) {
-	sides := slices.Collect(maps.Values(s.Columns))
+	sides := map[int]bool{}
+	for _, name := range s.Columns {
+		at, _ := findColumn(v.first, name) // schema reports what is wrong
+		sides[at] = true
+	}
 	for i, t := range types {
-		if v.columns[i].storedIndex = t.Index; t.Text && !slices.Contains(sides, v.first[i]) {
+		if v.columns[i].storedIndex = t.Index; t.Text && !sides[i] {
 			v.columns[i].text = storedText
 		}
 	}
