@@ -20,6 +20,7 @@ func TestPageFigures(t *testing.T) {
 		t.Skip("SKIPPED: figures of the live page, which `make bench-page` measures")
 	}
 	t.Run("first curve", firstCurve)
+	t.Run("study", largeStudy)
 	t.Run("viewer", viewerCost)
 	t.Run("steps", stepsWatched)
 }

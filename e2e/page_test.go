@@ -228,8 +228,8 @@ func TestBrowserRuns(t *testing.T) {
 	b.reads("document.querySelectorAll('tbody tr').length", "^7$", patience)
 	b.shot("runs-hostile")
 	show := func(id string) string { return fmt.Sprintf("input[aria-label='show %s']", id) }
-	for b.eval("document.querySelectorAll(':checked').length") != "0" {
-		b.tabTo(":checked")
+	for b.eval("document.querySelectorAll('input:checked').length") != "0" {
+		b.tabTo("input:checked")
 		b.do(chromedp.KeyEvent(" "))
 	}
 	for _, id := range []string{"one", "two"} {
@@ -238,13 +238,13 @@ func TestBrowserRuns(t *testing.T) {
 	}
 	b.reads("location.hash", "^#/runs/one,two$", patience)
 	b.do(chromedp.Reload())
-	b.reads("[...document.querySelectorAll(':checked')].map((e) => e.ariaLabel).sort()", "^show one,show two$", patience)
+	b.reads("[...document.querySelectorAll('input:checked')].map((e) => e.ariaLabel).sort()", "^show one,show two$", patience)
 	b.tabTo("canvas")
 	await(t, patience, func() string { return "no curve answers the keyboard" }, func() bool { // they come after the boxes
 		b.do(chromedp.KeyEvent(kb.ArrowLeft))
 		return b.eval("document.querySelector('output').value") != ""
 	})
-	b.reads("document.querySelector('output').value", `^at 1[0-9]{2}: 0\.0[0-9]+ · 0\.0`, patience) // each press before the first drawing moved it
+	b.reads("document.querySelector('canvas').ariaLabel", `^training loss at step 1[0-9]{2} one 0\.0[0-9]+ two 0\.0`, patience) // each press before the first drawing moved it
 	b.shot("runs")
 	b.tabTo("a[href$=two]")
 	b.do(chromedp.KeyEvent(kb.Enter))

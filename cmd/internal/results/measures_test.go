@@ -30,6 +30,10 @@ func TestSummaries(t *testing.T) {
 	if err := json.Unmarshal(b, &now); err != nil || now.Accuracy != 0.9777 || now.Calibration != 0.034 || !slices.Equal(now.Measures, old.AllMeasures()) {
 		t.Errorf("%s: %v", b, err)
 	}
+	b, err = json.Marshal(rundir.ClassifierMeasures([]measure.Value{measure.Accuracy.Of(0.9), measure.Calibration.Of(0)}))
+	if want := `{"accuracy":0.9,"test_loss":null,"calibration_error":0}`; err != nil || string(b) != want {
+		t.Errorf("without a test loss: got %s, %v; want %s", b, err, want)
+	}
 	reward := measure.Measure{Name: "reward", Title: "reward", Better: measure.Higher}.Of(500)
 	if rundir.ClassifierMeasures([]measure.Value{reward}) != nil {
 		t.Error("a model that classifies nothing has an accuracy")

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"os"
 	"slices"
 	"strconv"
@@ -47,7 +48,49 @@ func ReadMetrics(path, name string) (loss, named map[uint64]float64, err error) 
 // ParseMetric parses a line of the [MetricsFile] and reports whether it holds one of the named metrics. It accepts
 // only flat objects of numbers, which is all that the coordinator writes: encoding/json takes ten times as long, and a
 // run may have millions of lines.
-func ParseMetric(line []byte, names ...string) (m Metric, ok bool) {
+func ParseMetric(line []byte, names ...string) (Metric, bool) {
+	return parseMetric(line, func(key []byte) string {
+		for _, name := range names {
+			if string(key) == name {
+				return name
+			}
+		}
+		return ""
+	})
+}
+
+// ParseAnyMetric is like [ParseMetric], but accepts a metric of any name.
+func ParseAnyMetric(line []byte) (m Metric, ok bool) {
+	if bytes.IndexByte(line, '\\') < 0 {
+		return parseMetric(line, func(key []byte) string { return string(key) })
+	}
+	var values map[string]float64
+	if json.Unmarshal(line, &values) != nil {
+		return m, false
+	}
+	for key, x := range values {
+		m.set([]byte(key), x, func([]byte) string { return key })
+	}
+	return m, m.Name != ""
+}
+
+// set stores one value of a line. nameOf returns the name of a metric that is wanted, or "".
+func (m *Metric) set(key []byte, x float64, nameOf func(key []byte) string) {
+	switch string(key) {
+	case "t":
+		m.Seconds = x
+	case "timeline":
+		m.Timeline = whole(x)
+	case "step":
+		m.Step = whole(x)
+	default:
+		if name := nameOf(key); name != "" {
+			m.Name, m.Value = name, x
+		}
+	}
+}
+
+func parseMetric(line []byte, nameOf func(key []byte) string) (m Metric, ok bool) {
 	if bytes.IndexByte(line, '\\') >= 0 { // Reject escapes: the loop below would split a name at an escaped quote.
 		return m, false
 	}
@@ -70,20 +113,7 @@ func ParseMetric(line []byte, names ...string) (m Metric, ok bool) {
 			return m, false
 		}
 		line = line[i:]
-		switch string(key) {
-		case "t":
-			m.Seconds = x
-		case "timeline":
-			m.Timeline = whole(x)
-		case "step":
-			m.Step = whole(x)
-		default:
-			for _, name := range names {
-				if string(key) == name {
-					m.Name, m.Value = name, x
-				}
-			}
-		}
+		m.set(key, x, nameOf)
 	}
 }
 
@@ -111,12 +141,33 @@ func ReadLastLine(file *os.File) (l LastLine) {
 		return l
 	}
 	l.Written = st.ModTime()
-	b := make([]byte, min(st.Size(), 16<<10))
-	n, _ := file.ReadAt(b, st.Size()-int64(len(b))) // a file that has shrunk returns fewer bytes
-	for _, line := range slices.Backward(bytes.Split(bytes.TrimSpace(b[:n]), []byte{'\n'})) {
+	for line := range LastLines(file) {
 		if x := l; json.Unmarshal(line, &x) == nil {
 			return x
 		}
 	}
 	return l
+}
+
+// LastLines yields the lines at the end of file, the last one first. That one may be incomplete. If the caller rejects
+// them all, LastLines starts again with more of the file, because a round with thousands of clients has a long line.
+func LastLines(file *os.File) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		st, err := file.Stat()
+		if err != nil {
+			return
+		}
+		for _, size := range []int64{16 << 10, 2 << 20} {
+			b := make([]byte, min(st.Size(), size))
+			n, _ := file.ReadAt(b, st.Size()-int64(len(b))) // a file that has shrunk returns fewer bytes
+			for _, line := range slices.Backward(bytes.Split(bytes.TrimSpace(b[:n]), []byte{'\n'})) {
+				if !yield(line) {
+					return
+				}
+			}
+			if st.Size() <= size {
+				return
+			}
+		}
+	}
 }

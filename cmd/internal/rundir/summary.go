@@ -30,32 +30,42 @@ type Summary struct {
 }
 
 // Classified holds a classifier's test measures under the JSON names that the first release used. Summaries of other
-// models omit it.
+// models omit it. What was not measured is nil.
 type Classified struct {
-	Accuracy    float64 `json:"accuracy"`
-	TestLoss    float64 `json:"test_loss"`
-	Calibration float64 `json:"calibration_error"`
+	Accuracy    *float64 `json:"accuracy"`
+	TestLoss    *float64 `json:"test_loss"`
+	Calibration *float64 `json:"calibration_error"`
 }
 
 // ClassifierMeasures picks accuracy, test loss and calibration from a list. It returns nil if accuracy is missing.
 func ClassifierMeasures(all []measure.Value) *Classified {
-	c := &Classified{}
-	var ok bool
-	if c.Accuracy, ok = measure.Find(all, measure.Accuracy.Name); !ok {
+	pick := func(m measure.Measure) *float64 {
+		if x, ok := measure.Find(all, m.Name); ok {
+			return &x
+		}
 		return nil
 	}
-	c.TestLoss, _ = measure.Find(all, measure.TestLoss.Name)
-	c.Calibration, _ = measure.Find(all, measure.Calibration.Name)
-	return c
+	if pick(measure.Accuracy) == nil {
+		return nil
+	}
+	return &Classified{Accuracy: pick(measure.Accuracy), TestLoss: pick(measure.TestLoss), Calibration: pick(measure.Calibration)}
 }
 
 // AllMeasures returns the model's measures. For a summary from an earlier release, it builds them from the classifier's
 // fields.
-func (s *Summary) AllMeasures() []measure.Value {
-	if len(s.Measures) == 0 && s.Classified != nil {
-		return []measure.Value{measure.Accuracy.Of(s.Accuracy), measure.TestLoss.Of(s.TestLoss), measure.Calibration.Of(s.Calibration)}
+func (s *Summary) AllMeasures() (all []measure.Value) {
+	if len(s.Measures) > 0 || s.Classified == nil {
+		return s.Measures
 	}
-	return s.Measures
+	add := func(m measure.Measure, x *float64) {
+		if x != nil {
+			all = append(all, m.Of(*x))
+		}
+	}
+	add(measure.Accuracy, s.Accuracy)
+	add(measure.TestLoss, s.TestLoss)
+	add(measure.Calibration, s.Calibration)
+	return all
 }
 
 // SaveJSON atomically writes v to path as indented JSON.
@@ -88,10 +98,8 @@ func ParseSummary(b []byte) (s Summary) {
 	return s
 }
 
-// Classifier returns the classifier's measures, which are zero if the model is not a classifier.
-func (s *Summary) Classifier() Classified {
-	if s.Classified == nil {
-		return Classified{}
-	}
-	return *s.Classified
+// Value returns the model's value of a measure, or 0 if it was not measured.
+func (s *Summary) Value(m measure.Measure) float64 {
+	x, _ := measure.Find(s.AllMeasures(), m.Name)
+	return x
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"regexp"
 	"strings"
 	"sync"
 
@@ -23,6 +24,7 @@ func (s *Server) Handler() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /site", s.serveOverview)
 	mux.HandleFunc("GET /runs", s.serveRuns)
+	mux.HandleFunc("GET /curves", s.serveCurves)
 	mux.HandleFunc("GET /brief", s.serveBrief)
 	mux.HandleFunc("GET /stream", s.serveStream)
 	for name, b := range assets() {
@@ -43,6 +45,9 @@ type asset struct {
 
 var kinds = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css", ".js": "text/javascript"}
 
+// commentLine matches a line of JavaScript that is only a comment. Browsers need not load those.
+var commentLine = regexp.MustCompile(`(?m)^ *//.*$`)
+
 var assets = sync.OnceValue(func() map[string]asset {
 	all := map[string]asset{}
 	names, err := fs.Glob(files, "page/*")
@@ -55,6 +60,7 @@ var assets = sync.OnceValue(func() map[string]asset {
 			panic(err)
 		}
 		b = []byte(shell.Named(string(b))) // The commands that the page suggests must use this program's name.
+		b = commentLine.ReplaceAll(b, nil)
 		var packed bytes.Buffer
 		z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
 		if err != nil {

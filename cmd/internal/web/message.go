@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tributary/internal/shell"
+	"tributary/job"
 	"tributary/measure"
 	"tributary/watch"
 )
@@ -95,7 +96,7 @@ func (r *run) message(v *seen) (m message, ok bool) {
 		m.Judged = all[0].Measure
 	}
 	if !m.Live {
-		m.Seconds, m.TestLoss = r.end.Seconds, r.end.Classifier().TestLoss
+		m.Seconds, m.TestLoss = r.end.Seconds, r.end.Value(measure.TestLoss)
 	}
 	first := v.mark == watch.Mark{}
 	if m.Live && !r.over && !first && m.Say.Level == v.last.Say.Level && time.Since(v.sent) < calm {
@@ -131,8 +132,11 @@ func told(events []watch.Event) []watch.Event {
 	return few
 }
 
+// countsRounds reports whether a job counts rounds instead of steps.
+func countsRounds(s *job.Spec) bool { return s.IsFederated() || s.IsDecentralized() }
+
 func (r *run) unit() string {
-	if r.spec.IsFederated() || r.spec.IsDecentralized() {
+	if countsRounds(r.spec) {
 		return "round"
 	}
 	return "step"

@@ -176,7 +176,7 @@ func (r *run) ask(ctx context.Context, brief bool) {
 // left returns the run's status according to its files alone.
 func (r *run) left() watch.Status {
 	s := watch.Status{Job: cmp.Or(r.end.Job, r.job), State: r.end.State, Step: r.end.Step, Steps: max(r.spec.StepCount(), r.end.Steps),
-		Accuracy: r.end.Classifier().Accuracy, Measures: r.end.AllMeasures(), Privacy: r.end.Privacy}
+		Accuracy: r.end.Value(measure.Accuracy), Measures: r.end.AllMeasures(), Privacy: r.end.Privacy}
 	if e, ok := r.history.Newest(watch.Checkpoint); ok {
 		s.Checkpoint = min(e.Step, s.Step)
 	}

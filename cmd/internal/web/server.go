@@ -1,7 +1,8 @@
 // Package web shows the progress of runs, and what blocks them, in a browser. It reads live jobs or run folders, and
 // only while a page is open.
 //
-// A page receives updates as server-sent events of one form, [watch.News], which replaces a curve from some step on.
+// The page of a run receives updates as server-sent events of one form, [watch.News], which replaces a curve from some
+// step on. The page that compares runs polls for their list and for the mean curves of groups.
 // The page inserts a run's data as text, never as markup. Its source is in the folder page. It uses no library, and
 // connects only to this server.
 //
@@ -39,6 +40,10 @@ type Server struct {
 	rows    []row
 	rowsAt  time.Time
 
+	jobFiles   fileCache[settings]
+	lastRounds fileCache[[]measure.Value]
+	traces     traceCache
+
 	mu      sync.Mutex // guards the fields below
 	found   []*folder
 	foundAt time.Time
@@ -67,60 +72,6 @@ func (s *Server) End(ctx context.Context) {
 		}
 	}
 }
-
-// row is one entry in the list of runs.
-type row struct {
-	ID       string          `json:"id"`
-	State    string          `json:"state"`
-	Level    watch.Level     `json:"level"`
-	Accuracy float64         `json:"accuracy,omitempty"`
-	TestLoss float64         `json:"test_loss,omitempty"`
-	Measures []measure.Value `json:"measures,omitempty"`
-	Step     uint64          `json:"step,omitempty"`
-	Seconds  float64         `json:"seconds,omitempty"`
-	Time     time.Time       `json:"time,omitzero"`
-	Curves   bool            `json:"curves"` // The run has curves that can be compared.
-	Rounds   bool            `json:"rounds"` // The run counts rounds instead of steps.
-}
-
-// listFor is how long the list of runs is cached. Otherwise many viewers, or folders with thousands of runs, would keep
-// the disk busy.
-const listFor = 2 * time.Second
-
-// list returns all runs, newest first.
-func (s *Server) list(ctx context.Context) []row {
-	s.listing.Lock()
-	defer s.listing.Unlock()
-	if s.rows != nil && time.Since(s.rowsAt) < listFor {
-		return s.rows
-	}
-	found := s.folders()
-	s.rows = make([]row, 0, len(found))
-	for _, f := range found {
-		e := f.end(false)
-		r := row{ID: f.id, State: e.State, Accuracy: e.Classifier().Accuracy, TestLoss: e.Classifier().TestLoss, Measures: e.AllMeasures(),
-			Step: e.Step, Seconds: e.Seconds, Time: e.time, Curves: e.Step > 0, Rounds: e.rounds}
-		r.Level = levels[e.State]
-		s.rows = append(s.rows, r)
-	}
-	if s.Cluster != nil {
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		defer cancel()
-		all, _ := ask(ctx, s.Cluster) // After an error the list has no jobs of the cluster.
-		for i := range all {
-			x := &all[i]
-			if id := s.idOf(x); id == jobID(x.Job) { // Otherwise the job's folder is already in the list.
-				s.rows = append(s.rows, row{ID: id, State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step,
-					Time: time.Now(), Curves: x.Step > 0})
-			}
-		}
-	}
-	s.rowsAt = time.Now()
-	return s.rows
-}
-
-var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: watch.Fine, watch.Running: watch.Fine, "empty": watch.Fine,
-	killed: watch.Late, watch.Halted: watch.Stuck}
 
 // folders returns the folders that hold a run, newest first.
 func (s *Server) folders() []*folder {

@@ -3,21 +3,37 @@ package web
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
+	"slices"
 	"testing"
 	"time"
 
 	"tributary/watch"
 )
 
-// The compressed page is no larger than a common charting library.
+var staticImport = regexp.MustCompile(`(?m)^import .* from '\./(.*)';$`)
+
+// What a browser loads for any one page is, compressed, no larger than a common charting library.
 func TestPageSize(t *testing.T) {
-	sum := 0
-	for name, a := range assets() {
-		t.Logf("%-12s %5d bytes, %5d compressed", name, len(a.plain), len(a.packed))
-		sum += len(a.packed)
+	used := map[string]bool{}
+	for _, page := range []string{"job.js", "runs.js", "cluster.js"} {
+		loaded, sum := []string{"page.html", "page.css", "page.js", page}, 0
+		for i := 0; i < len(loaded); i++ {
+			a := assets()[loaded[i]]
+			used[loaded[i]] = true
+			sum += len(a.packed)
+			for _, m := range staticImport.FindAllStringSubmatch(string(a.plain), -1) {
+				if !slices.Contains(loaded, m[1]) {
+					loaded = append(loaded, m[1])
+				}
+			}
+		}
+		if t.Logf("%d bytes: %s", sum, loaded); sum > 22_000 {
+			t.Errorf("the page of %s has %d bytes compressed, want 22,000 at most", page, sum)
+		}
 	}
-	if t.Logf("together %d bytes", sum); sum > 22_000 {
-		t.Errorf("the page has %d bytes compressed, want 22,000 at most", sum)
+	if len(used) != len(assets()) {
+		t.Errorf("the pages load %d of the %d files", len(used), len(assets()))
 	}
 }
 

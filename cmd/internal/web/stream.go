@@ -18,7 +18,7 @@ const (
 	sendFor = 10 * time.Second
 	// maxViewers limits the number of streams, and thereby the memory of messages in flight.
 	maxViewers = 256
-	// maxCompared is the maximum number of runs that a page compares.
+	// maxCompared is the maximum number of runs and groups that a page compares.
 	maxCompared = 8
 )
 

@@ -1,7 +1,7 @@
 // A chart of curves on a canvas. A curve is stretches of steps, each with its least,
 // greatest and mean value: the band and the line. None is left out, so a single spike
 // among all steps stays visible, and nothing here grows with the length of a run.
-import { el, color, int, short, span, valued } from './dom.js';
+import { el, fill, text, color, int, short, span, valued } from './dom.js';
 
 const [FROM, TIME, N, MIN, MAX, MEAN] = [0, 1, 2, 3, 4, 5]; // of a stretch
 const font = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
@@ -22,7 +22,8 @@ export class Chart {
     this.value = el('output', {});
     this.scale = options.wide ? el('button', { type: 'button', title: 'logarithmic axis', onclick: () => { this.log = !this.isLog; this.draw(); } }, 'log') : null;
     this.head = el('h2', {}, title);
-    this.box = el('section', { class: 'card chart' }, el('header', {}, this.head, this.value, this.scale), this.canvas);
+    this.key = el('p', { class: 'key' });
+    this.box = el('section', { class: 'card chart' }, el('header', {}, this.head, this.value, this.scale), this.canvas, this.key);
     this.title = title;
     this.cursor ??= new Cursor();
     this.cursor.charts.push(this);
@@ -38,15 +39,18 @@ export class Chart {
       this.cursor.move(Math.min(this.hi, Math.max(this.lo, (this.cursor.at ?? this.hi) + by * (this.hi - this.lo) / 100)));
     });
     new ResizeObserver(() => this.draw()).observe(c);
+    (this.scheme = matchMedia('(prefers-color-scheme: dark)')).onchange = () => this.draw();
   }
   // of says which measure the curves are of.
   of(m) {
-    if (this.title === m.title) return;
-    this.title = this.head.textContent = m.title;
+    this.title = text(m.title);
+    if (this.head.textContent !== this.title) this.head.textContent = this.title;
     this.format = (x) => valued(x, m);
     this.tick = m.unit === '%' ? (x) => +(100 * x).toFixed(1) + ' %' : short;
   }
   set(curves, marks = []) { this.curves = curves; this.marks = marks; this.draw(); }
+  // stress fades all curves but the one with this ID, if there is one.
+  stress(id) { this.stressed = id; this.draw(); }
   draw() { this.due ??= requestAnimationFrame(() => { this.due = null; this.paint(); }); }
 
   x(s, width) { return this.time ? s[TIME] : s[FROM] + (width - 1) / 2; }
@@ -58,19 +62,35 @@ export class Chart {
     g.setTransform(dpr, 0, 0, dpr, 0, 0);
     g.clearRect(0, 0, W, H);
     g.font = font;
+    const { curves, X, Y, top, bottom, ...scale } = this.plot(g, W, H, color, this.stressed);
+    Object.assign(this, scale);
+    if (!curves.length) { this.read([]); return; }
+    if (!Chart.drawn) { Chart.drawn = true; performance.mark('curve'); } // `make bench-page` reads when that was
+    this.scale?.setAttribute('aria-pressed', this.isLog);
+    const at = this.cursor.at === null ? null : Math.min(this.hi, this.cursor.at);
+    const found = curves.map((k) => [k, at === null ? k.points.at(-1) : nearest(k.points, at)]);
+    if (at !== null) {
+      const x = Math.round(X(found.length === 1 ? found[0][1][0] : at)) + 0.5;
+      g.lineWidth = 1; g.strokeStyle = color('--soft'); line(g, x, top, x, bottom);
+      for (const [k, p] of found) { g.fillStyle = color(k.color || '--water'); g.beginPath(); g.arc(X(p[0]), Y(p[3]), 3.5, 0, 7); g.fill(); }
+    }
+    this.read(found, at);
+  }
+
+  // plot draws the axes and the curves on g, and returns its scales. color looks up a colour by its CSS name.
+  plot(g, W, H, color, stressed) {
     const curves = this.curves.map((k) => ({ ...k, points: k.stretches.map((s) => [this.x(s, k.width), s[MIN], s[MAX], s[MEAN], s]) })).filter((k) => k.points.length);
     let min = Infinity, max = -Infinity, least = Infinity, hi = 0;
     for (const k of curves) for (const p of k.points) { min = Math.min(min, p[1]); max = Math.max(max, p[2]); hi = Math.max(hi, p[0]); if (p[3] > 0) least = Math.min(least, p[1] > 0 ? p[1] : p[3]); }
-    this.to = hi;
-    if (!curves.length) { g.fillStyle = color('--soft'); g.textAlign = 'center'; g.fillText('not measured yet', W / 2, H / 2); this.read([]); return; }
-    if (!Chart.drawn) { Chart.drawn = true; performance.mark('curve'); } // `make bench-page` reads when that was
-    const lo = this.lo = 0; this.hi = hi = hi || 1;
-    const log = this.isLog = !!this.scale && least < Infinity && min >= 0 && (this.log ?? max > 30 * least);
-    this.scale?.setAttribute('aria-pressed', log);
+    const to = hi;
+    if (!curves.length) { g.fillStyle = color('--soft'); g.textAlign = 'center'; g.fillText('not measured yet', W / 2, H / 2); return { curves, to }; }
+    const lo = 0;
+    hi ||= 1;
+    const log = !!this.scale && least < Infinity && min >= 0 && (this.log ?? max > 30 * least);
     if (log) min = least; else if (this.zero) min = Math.min(0, min);
     if (!(max > min)) { const d = Math.abs(max) * 0.1 || 1; min -= this.zero ? 0 : d; max += d; }
     const f = log ? Math.log : (v) => v, ticks = log && max > 5 * min ? powers(min, max) : steps(min, max, H > 200 ? 6 : 3), bottom = H - 22, top = 8;
-    const left = this.left = Math.ceil(Math.max(24, ...ticks.map((t) => g.measureText(this.tick(t)).width)) + 10), right = this.right = W - 6;
+    const left = Math.ceil(Math.max(24, ...ticks.map((t) => g.measureText(this.tick(t)).width)) + 10), right = W - 6;
     const X = (x) => left + (x - lo) / (hi - lo) * (right - left), Y = (v) => bottom - (f(log ? Math.max(v, min) : v) - f(min)) / (f(max) - f(min)) * (bottom - top);
 
     g.lineWidth = 1; g.strokeStyle = color('--grid'); g.fillStyle = color('--soft');
@@ -90,26 +110,21 @@ export class Chart {
     }
     for (const k of curves) {
       const p = thin(k.points, (X(k.points.at(-1)[0]) - X(k.points[0][0])) / 2);
-      g.fillStyle = g.strokeStyle = k.color || color('--water');
-      g.globalAlpha = curves.length > 3 ? 0.12 : 0.22;
+      const strength = stressed !== k.id && curves.some((other) => other.id === stressed) ? 0.2 : 1;
+      g.fillStyle = g.strokeStyle = color(k.color || '--water');
+      g.globalAlpha = strength * (curves.length > 4 && stressed !== k.id ? 0.12 : 0.2);
       g.beginPath();
       for (const q of p) g.lineTo(X(q[0]), Y(q[2]));
       for (const q of p.toReversed()) g.lineTo(X(q[0]), Y(q[1]));
       g.fill();
-      g.globalAlpha = 1; g.lineWidth = 1.8; g.lineJoin = 'round';
+      g.globalAlpha = strength; g.lineWidth = 1.8; g.lineJoin = 'round';
       g.beginPath();
       for (const q of p) g.lineTo(X(q[0]), Y(q[3]));
       g.stroke();
       if (p.length < 30) for (const q of p) { g.beginPath(); g.arc(X(q[0]), Y(q[3]), 2.4, 0, 7); g.fill(); }
     }
-    const at = this.cursor.at === null ? null : Math.min(hi, this.cursor.at);
-    const found = curves.map((k) => [k, at === null ? k.points.at(-1) : nearest(k.points, at)]);
-    if (at !== null) {
-      const x = Math.round(X(found.length === 1 ? found[0][1][0] : at)) + 0.5;
-      g.lineWidth = 1; g.strokeStyle = color('--soft'); line(g, x, top, x, bottom);
-      for (const [k, p] of found) { g.fillStyle = k.color || color('--water'); g.beginPath(); g.arc(X(p[0]), Y(p[3]), 3.5, 0, 7); g.fill(); }
-    }
-    this.read(found, at);
+    g.globalAlpha = 1;
+    return { curves, X, Y, top, bottom, left, right, lo, hi, to, isLog: log };
   }
 
   // read says in words what the curve shows: at its end, or at the cursor.
@@ -119,12 +134,19 @@ export class Chart {
       const p = found[0][1], s = p[4];
       say = this.format(at === null ? this.now ?? p[3] : p[3]);
       if (at !== null) say += (p[1] < p[2] ? ` (${this.format(p[1])} to ${this.format(p[2])})` : '') + (this.time ? ` after ${span(s[TIME])}` : ` at ${this.unit} ${int(s[FROM])}`);
-    } else if (at !== null) say = `at ${this.time ? span(at) : int(at)}: ` + found.slice(0, 4).map(([, p]) => this.format(p[3])).join(' · ');
-    if (this.value.value !== say) { this.value.value = say; this.canvas.setAttribute('aria-label', `${this.title} ${say}`); }
+    } else if (at !== null) say = this.time ? `after ${span(at)}` : `at ${this.unit} ${int(at)}`;
+    const named = found.filter(([k]) => k.name).map(([k, p]) => [k.color, text(k.name, 60), this.format(p[3])]);
+    fill(this.key, named, () => named.map(([shade, name, value]) => {
+      const dot = el('i', { class: 'dot' });
+      dot.style.background = `var(${shade})`;
+      return el('span', {}, dot, name, el('b', {}, value));
+    }));
+    if (this.value.value !== say) this.value.value = say;
+    this.canvas.ariaLabel = [this.title, say, ...named.flatMap((x) => x.slice(1))].join(' ');
   }
 }
 
-function line(g, x1, y1, x2, y2) { g.beginPath(); g.moveTo(x1, y1); g.lineTo(x2, y2); g.stroke(); }
+function line(g, x1, y1, x2, y2) { g.beginPath(); g.lineTo(x1, y1); g.lineTo(x2, y2); g.stroke(); }
 
 // thin joins neighbours until there are at most so many points, as the server does.
 function thin(points, most) {

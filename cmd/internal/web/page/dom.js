@@ -1,7 +1,7 @@
 // Elements, and numbers as people read them. Whatever a run says about itself becomes
 // text here and nowhere markup.
 
-const controls = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
+const controls = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069\ufffe\uffff]/g;
 
 // text is a string that can neither turn the words around it nor fill the page.
 export function text(s, most = 400) {

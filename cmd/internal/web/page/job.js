@@ -39,6 +39,8 @@ export function jobPage(main, id) {
 
     const marks = run.events.filter((e) => e.kind in drawn && e.step > 0).map((e) => ({ step: e.step, bad: drawn[e.kind] }));
     judged.of(m.judged);
+    speed.title = speed.head.textContent = unit + 's per second';
+    bar.ariaLabel = unit + 's made';
     loss.now = s.loss || undefined; // The header shows the same value, whereas the curve ends with a mean of several steps.
     for (const [chart, name] of [[loss, 'loss'], [judged, m.judged.name], [speed, 'steps_per_second']]) {
       chart.unit = unit;

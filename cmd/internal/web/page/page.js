@@ -1,9 +1,6 @@
 // Which page the address asks for.
 import { el, text } from './dom.js';
 import { Sentence, tab, link } from './stream.js';
-import { jobPage } from './job.js';
-import { runsPage } from './runs.js';
-import { clusterPage } from './cluster.js';
 
 const main = document.getElementById('main'), nav = document.querySelector('nav');
 let leave = () => {};
@@ -36,12 +33,13 @@ async function route() {
   if (old()) return;
   const links = [['runs', 'Runs', overview.runs > 1 || !overview.home], ['cluster', 'Cluster', overview.cluster]];
   nav.replaceChildren(...links.filter((l) => l[2]).map(([to, name]) => el('a', { href: '#/' + to, 'aria-current': (page || 'runs') === to && 'page' }, name)));
-  if (page === 'run') { leave = jobPage(main, decoded(rest)); return; }
-  if (page === 'cluster') { leave = clusterPage(main); return; }
+  const open = async (module, show) => { const code = await module; if (!old()) leave = show(code); }; // Only the page that is shown is loaded.
+  if (page === 'run') { open(import('./job.js'), (m) => m.jobPage(main, decoded(rest))); return; }
+  if (page === 'cluster') { open(import('./cluster.js'), (m) => m.clusterPage(main)); return; }
   if (!page && overview.home) { location.replace('#/run/' + encodeURIComponent(overview.home)); return; }
-  const list = await ask('runs'), runs = list?.ok ? await list.json() : [];
+  const comparing = import('./runs.js'), list = await ask('runs'), runs = list?.ok ? await list.json() : [];
   if (old()) return;
-  if (runs.length) { leave = runsPage(main, runs, rest ? rest.split(',').map(decoded) : null, new URLSearchParams(query).get('over')); return; }
+  if (runs.length) { open(comparing, (m) => m.runsPage(main, runs, rest ? rest.split(',').map(decoded) : null, new URLSearchParams(query))); return; }
   const s = new Sentence();
   s.say('fine', 'No runs here yet', 'Start one with tributary up; this page finds it.');
   main.replaceChildren(s.box);

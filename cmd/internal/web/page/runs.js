@@ -1,70 +1,114 @@
-// Runs side by side. The address holds which of them, and over what.
-import { el, fill, card, text, int, valued, figure, span, ago } from './dom.js';
+// The page that compares runs and groups of seeds. Its address holds the selection and all other choices.
+import { el, fill, card, text, int, whole, figure, span } from './dom.js';
 import { Chart, Cursor } from './chart.js';
-import { Run, Stream, tab, link } from './stream.js';
+import { tab, link } from './stream.js';
+import { Study } from './study.js';
+import { Table, columnsOf, unitOf, plural, most } from './table.js';
+import { save, tableAsCSV, chartAsSVG } from './export.js';
 
-const most = 8; // as many as there are colours that can be told apart
+const nothing = '-'; // This stands for an empty selection in the address.
 
-export function runsPage(main, runs, chosen, over) {
-  let stream;
-  const got = new Map(), cursor = new Cursor(), time = over === 'time';
-  if (!chosen) chosen = runs.filter((r) => r.curves).filter((r, i, all) => r.rounds === all[0].rounds).slice(0, 4).map((r) => r.id);
-  chosen = chosen.slice(0, most);
-  const loss = new Chart('training loss', { height: 'middle', format: figure, wide: true, cursor, time });
-  const judged = new Chart('', { height: 'middle', format: figure, cursor, time });
-  const table = el('table', {}), charts = el('div', { class: 'charts pair' }, loss.box, judged.box);
-  const address = (ids, by) => `#/runs/${ids.map(encodeURIComponent).join(',')}${by ? '?over=time' : ''}`;
-  const axis = el('p', { class: 'axis', role: 'group', 'aria-label': 'curves over' }, 'over ',
-    ['steps', 'time'].map((t) => el('button', { type: 'button', 'aria-pressed': String((t === 'time') === time), onclick: () => { location.hash = address(chosen, t === 'time'); } }, t)));
-  main.replaceChildren(charts, card('', axis, el('div', { class: 'scroll' }, table)));
+// runsPage shows the runs and groups whose IDs are in picked. If that is null, it shows the newest ones.
+export function runsPage(main, runs, picked, query) {
+  let study, rows, chosen, curves, timer, request, answered = Date.now();
+  const option = (name) => query.get(name) ?? '', grouped = () => option('group') !== 'off', overTime = () => option('over') === 'time' && !byTime.disabled;
+  const unit = () => unitOf(chosen.length ? chosen.map((id) => study.byId.get(id)) : study.listed);
+
+  const cursor = new Cursor(), point = (id) => charts.forEach((c) => c.stress(id));
+  const charts = [new Chart('training loss', { height: 'middle', format: figure, wide: true, cursor }), new Chart('', { height: 'middle', format: figure, wide: true, log: false, cursor })];
+  const [loss, second] = charts, metric = el('select', { 'aria-label': 'metric', onchange: () => change({ metric: metric.value }) });
+  const download = (title, label, file) => el('a', { href: '#', class: 'save', 'aria-label': label, onclick: (e) => { e.preventDefault(); save(...file()); } }, title);
+  second.head.replaceWith(metric);
+  for (const c of charts) {
+    c.scale.after(download('SVG', 'save the chart as SVG', () => [(c === loss ? 'loss' : curves?.metric || 'chart') + '.svg', 'image/svg+xml', chartAsSVG(c, overTime() ? 'time' : unit())]));
+  }
+  const filter = el('input', { type: 'search', placeholder: 'filter: a word, or field=value', 'aria-label': 'filter', value: option('filter'), oninput: () => change({ filter: filter.value }) });
+  const button = (title, onclick) => el('button', { type: 'button', onclick }, title), count = el('span', { class: 'count' });
+  const group = button('group seeds', regroup), bySteps = button('', () => change({ over: '' })), byTime = button('time', () => change({ over: 'time' }));
+  const table = new Table({ point, sort: (sort) => change({ sort }), choose: (id, yes) => { picked = yes ? [...chosen, id] : chosen.filter((x) => x !== id); change({}); } });
+  main.replaceChildren(el('div', { class: 'charts pair' }, loss.box, second.box), card('',
+    el('div', { class: 'tools' }, filter, group, el('span', { class: 'axis', role: 'group', 'aria-label': 'curves over' }, 'over ', bySteps, byTime), count,
+      download('CSV', 'save the table as CSV', () => ['runs.csv', 'text/csv', tableAsCSV(study, rows, plural(unitOf(rows)))])),
+    el('div', { class: 'scroll' }, table.box)));
   link('', ''); tab({ text: 'Runs' });
 
-  const shade = (id) => `var(--run${chosen.indexOf(id)})`;
-  const paint = () => {
-    const by = chosen.map((id) => got.get(id)?.last.judged).find((m) => m); // runs that are judged by another measure have no curve beside these
-    const of = (name) => chosen.filter((id) => got.get(id)?.curves[name]).map((id) => ({ ...got.get(id).curves[name], name: id, color: getComputedStyle(document.documentElement).getPropertyValue('--run' + chosen.indexOf(id)).trim() }));
-    loss.set(of('loss'));
-    if (by) { judged.of(by); judged.set(of(by.name)); }
-  };
-  const listen = () => {
-    stream?.close();
-    stream = null;
-    if (chosen.length) stream = new Stream(chosen.map((id) => 'run=' + encodeURIComponent(id)).join('&'), (m) => {
-      if (!got.has(m.run)) got.set(m.run, new Run(m.run));
-      got.get(m.run).take(m);
-      paint();
-    }, (quiet) => link('gone', `not connected for ${span(quiet)}`));
-  };
-  const choose = (id, yes) => {
-    chosen = yes ? chosen.concat(id) : chosen.filter((x) => x !== id);
-    history.replaceState(null, '', address(chosen, time));
-    got.clear();
-    list(); listen(); paint();
-  };
+  // regroup turns grouping on or off, and carries the selection over.
+  function regroup() {
+    const members = picked && chosen.flatMap((id) => study.byId.get(id).runs);
+    picked &&= [...new Set(members.map((r) => (!grouped() && r.group) || r.id))].slice(0, most);
+    change({ group: grouped() ? 'off' : '' });
+  }
 
-  const row = (r) => {
-    const on = chosen.includes(r.id), dot = el('i', { class: 'dot' });
-    if (on) dot.style.background = shade(r.id);
-    const box = el('input', { type: 'checkbox', 'aria-label': `show ${text(r.id, 80)}`, checked: on, disabled: !r.curves || (!on && chosen.length >= most), onchange: (e) => choose(r.id, e.target.checked) });
-    const n = (x, cls = '') => el('td', { class: 'n ' + cls }, x || '');
-    return el('tr', {}, el('td', {}, el('span', { class: 'name' }, box, dot, el('a', { href: '#/run/' + encodeURIComponent(r.id), title: text(r.id) }, r.id))),
-      el('td', { class: r.level }, r.state), ...[0, 1].map((i) => n(r.measures?.[i] && valued(r.measures[i].value, r.measures[i]), i ? 'hide' : '')), n(r.step && int(r.step)), n(r.seconds && span(r.seconds), 'hide'), n(ago(r.time), 'hide'));
-  };
-  // heading is the title of what a column holds, if all runs have the same there.
-  const heading = (i) => {
-    const all = new Set(runs.map((r) => r.measures?.[i]?.title).filter((t) => t));
-    return all.size === 1 ? [...all][0] : all.size ? 'result' : '';
-  };
-  const list = () => fill(table, [runs.map((r) => ({ ...r, time: ago(r.time) })), chosen], () => {
-    const focus = document.activeElement?.closest?.('tr'), at = focus && [...table.querySelectorAll('tbody tr')].indexOf(focus);
-    if (at >= 0) queueMicrotask(() => table.querySelectorAll('tbody tr')[at]?.querySelector('input')?.focus());
-    return [el('thead', {}, el('tr', {}, [['run'], ['state'], [heading(0), 'n'], [heading(1), 'n hide'], ['steps', 'n'], ['took', 'n hide'], ['when', 'n hide']].map(([t, c]) => el('th', { class: c, scope: 'col' }, t)))),
-      el('tbody', {}, runs.map(row))];
-  });
-  const clock = setInterval(async () => {
-    if (document.hidden) return;
-    try { runs = await (await fetch('runs')).json(); list(); } catch { /* the stream says that nobody answers */ }
-  }, 10000);
-  list(); listen();
-  return () => { clearInterval(clock); stream?.close(); };
+  function change(options) {
+    for (const [name, value] of Object.entries(options)) value ? query.set(name, value) : query.delete(name);
+    const ids = picked ? '/' + (picked.map(encodeURIComponent).join(',') || nothing) : '';
+    history.replaceState(null, '', `#/runs${ids}${query.size ? '?' + query : ''}`);
+    show();
+    poll();
+  }
+
+  // newest returns the default selection. Curves over rounds and over steps do not belong in one chart.
+  function newest() {
+    const all = study.listed.filter((row) => row.curves).filter((row, i, list) => row.unit === list[0].unit);
+    return all.slice(0, all.some((row) => row.members.length) ? most : 4).sort((a, b) => a.label.localeCompare(b.label, 'en', { numeric: true })).map((row) => row.id);
+  }
+
+  function show() {
+    study = new Study(runs, { grouped: grouped(), filter: option('filter') });
+    chosen = picked ? [...new Set(picked)].filter((id) => study.byId.has(id)).slice(0, most) : newest();
+    const columns = columnsOf(study, option('metric')), sort = option('sort'), by = columns.find((c) => c.id === sort.replace(/^-/, ''));
+    rows = by ? study.sorted(by.key, sort.startsWith('-')) : study.listed;
+    table.show(rows, columns, chosen, sort);
+    const listed = rows.reduce((n, row) => n + row.runs.length, 0), more = study.fields.length - study.columns.length;
+    count.textContent = `${listed < runs.length ? int(listed) + ' of ' : ''}${int(runs.length)} ${runs.length > 1 ? 'runs' : 'run'}` + (more ? `; the CSV has ${more} more ${more > 1 ? 'fields' : 'field'}` : '');
+    bySteps.textContent = plural(unit());
+    group.hidden = !study.hasGroups;
+    group.ariaPressed = grouped();
+    paint();
+  }
+
+  function paint() {
+    if (!curves) return;
+    byTime.disabled = ![curves.loss, curves.chosen].flatMap(Object.values).some((k) => k.stretches.at(-1)?.[1] > 0); // Simulated rounds may have no times.
+    byTime.ariaPressed = overTime();
+    bySteps.ariaPressed = !overTime();
+    const shown = curves.metrics.find((m) => m.name === curves.metric);
+    fill(metric, curves.metrics, () => curves.metrics.map((m) => el('option', { value: m.name }, text(m.title, 60))));
+    metric.value = curves.metric;
+    metric.hidden = !shown;
+    if (shown) second.of(shown);
+    for (const [chart, byId] of [[loss, curves.loss], [second, curves.chosen]]) {
+      Object.assign(chart, { time: overTime(), unit: unit() });
+      chart.set(chosen.map((id, i) => ({ stretches: [], ...byId[id], id, name: study.byId.get(id).label, runs: study.byId.get(id).runs.length, color: '--run' + i })));
+    }
+  }
+
+  // poll fetches the curves, after the list of runs if withList is set, and plans the next poll.
+  async function poll(withList) {
+    clearTimeout(timer);
+    request?.abort();
+    const { signal } = request = new AbortController(), get = async (what) => (await fetch(what, { signal })).json();
+    let reading = false;
+    try {
+      if (withList && document.hidden) return;
+      if (withList) { runs = await get('runs'); show(); }
+      curves = await get('curves?' + new URLSearchParams([...chosen.map((id) => ['show', id]), ['metric', option('metric')]]));
+      answered = Date.now();
+      reading = curves.reading < 1;
+      link('', reading ? `reading, ${whole(curves.reading)}` : '');
+      paint();
+      if (!reading && !performance.getEntriesByName('study').length) requestAnimationFrame(() => performance.mark('study')); // `make bench-page` reads when that was.
+    } catch {
+      if (signal.aborted) return;
+      link('gone', `not connected for ${span((Date.now() - answered) / 1000)}`);
+    }
+    timer = setTimeout(() => poll(!reading), reading ? 50 : runs.some((r) => r.state === 'running') ? 2000 : 10000);
+  }
+
+  const wake = () => poll(true);
+  document.addEventListener('visibilitychange', wake);
+  for (const r of runs) if (r.group && picked?.includes(r.id)) table.opened.add(r.group);
+  show();
+  poll();
+  return () => { clearTimeout(timer); request.abort(); document.removeEventListener('visibilitychange', wake); };
 }
