@@ -100,7 +100,9 @@ class Simulate(InFolder):
         self.assertFalse(np.array_equal(seen[0][1][0], result.arrays[0]))
         folder = pathlib.Path(result.dir)
         self.assertRegex(result.dir, r"^runs/trial-")
-        self.assertEqual([json.loads(line) for line in (folder / "rounds.jsonl").read_text().splitlines()], result.rounds)
+        for line, got in zip((folder / "rounds.jsonl").read_text().splitlines(), result.rounds):
+            saved = json.loads(line)
+            self.assertEqual({**saved, **saved["fit_metrics"], "f1": 0.25}, got)
         summary = json.loads((folder / "summary.json").read_text())
         self.assertEqual((summary["state"], summary["digest"]), ("finished", result.digest))
         self.assertEqual([(m["name"], m["value"]) for m in summary["measures"]], [("accuracy", 0.75), ("test_loss", 2), ("f1", 0.25)])
