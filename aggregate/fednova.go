@@ -35,6 +35,20 @@ func init() {
 	})
 }
 
+// LocalMomentum returns the momentum that the valid rule c assumes of the clients' steps of SGD. ok is false if the rule
+// does not weigh by those steps.
+func LocalMomentum(c Config) (momentum float64, ok bool) {
+	if c.Rule != "fednova" {
+		return 0, false
+	}
+	d, _ := Lookup(c.Rule)
+	v, err := (&optim.Def{Name: d.Name, Hypers: d.Hypers}).Resolve(c.Hyper)
+	if err != nil {
+		return 0, false
+	}
+	return v.Float("momentum"), true
+}
+
 // fedNova weighs contribution i by τ·pᵢ/aᵢ, with pᵢ its part of the examples, aᵢ
 // what its local steps add up to and τ = Σ pᵢ·aᵢ, or, with prox, the mean number of
 // steps.

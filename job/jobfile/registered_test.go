@@ -42,20 +42,34 @@ func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
 func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 	for file, want := range map[string]string{
 		builtInClients: "add the section federated",
-		builtInClients + "federated: {config: {a: 1}}":                      "federated.config: is passed to your own code",
-		builtInClients + "federated: {}\non_loss: wait":                     "on_loss: has no meaning",
-		"data: local\nfederated: {}":                                        "tributary data sample.csv -o schema.json",
-		"data: {name: digits, schema: s.json}":                              "data.schema: has no meaning for digits",
-		customClients + "federated: {config: {lr: 1}}":                      "follows from federated.local.lr",
-		customClients + "federated: {}\nstrategy: SCAFFOLD":                 "strategy: SCAFFOLD changes the local steps",
-		customClients + "federated: {}\nstrategy: FedNova":                  "strategy: FedNova changes the local steps",
-		customClients + "federated: {}\nstrategy: FOMAML":                   "strategy: FOMAML changes the local steps",
-		customClients + "federated: {local: {epochs: 5}}":                   "federated.local.epochs: only built-in models follow it",
-		"data: {name: local, schema: s.json, keep: 5}\nfederated: {}":       "leave them out for data.name: local",
-		builtInClients + "federated: {}\neval: {every: 1, curvature: true}": "eval.curvature",
+		builtInClients + "federated: {config: {a: 1}}":                                       "federated.config: is passed to your own code",
+		builtInClients + "federated: {}\non_loss: wait":                                      "on_loss: has no meaning",
+		"data: local\nfederated: {}":                                                         "tributary data sample.csv -o schema.json",
+		"data: {name: digits, schema: s.json}":                                               "data.schema: has no meaning for digits",
+		customClients + "federated: {config: {lr: 1}}":                                       "follows from federated.local.lr",
+		customClients + "federated: {}\nstrategy: SCAFFOLD\noptimizer: {hyper: {option: 1}}": "optimizer.hyper.option: option 1 changes the local steps",
+		customClients + "federated: {}\nstrategy: MimeLite":                                  "strategy: MimeLite changes the local steps",
+		customClients + "federated: {}\nstrategy: FOMAML":                                    "strategy: FOMAML changes the local steps",
+		customClients + "federated: {local: {epochs: 5}}":                                    "federated.local.epochs: only built-in models follow it",
+		"data: {name: local, schema: s.json, keep: 5}\nfederated: {}":                        "leave them out for data.name: local",
+		builtInClients + "federated: {}\neval: {every: 1, curvature: true}":                  "eval.curvature",
 	} {
 		if _, err := Parse([]byte(file)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s\ngot %v, want one line with %q", file, err, want)
+		}
+	}
+}
+
+// Only a simulation can correct the steps of the user's own loop.
+func TestOwnLoopsAtRealSites(t *testing.T) {
+	for field, want := range map[string]string{"strategy: SCAFFOLD": "strategy: SCAFFOLD", "strategy: FedDyn": "strategy: FedDyn",
+		"strategy: FedNova": "strategy: FedNova", "aggregate: {rule: fednova}": "aggregate.rule: fednova"} {
+		s, err := Parse([]byte(customClients + "federated: {local: {loss: start}}\n" + field))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.OnCluster(); err == nil || !strings.HasPrefix(err.Error(), want+" changes the local steps") {
+			t.Errorf("%s: got %v", field, err)
 		}
 	}
 }

@@ -205,7 +205,7 @@ class Simulate(InFolder):
 
     def test_bad_jobs(self):
         for job, message in (
-            *((dict(strategy=s), f"^strategy: {s} .*built-in models") for s in ("SCAFFOLD", "FedDyn", "FedNova", "MimeLite", "MAML", "FOMAML")),
+            *((dict(strategy=s), f"^strategy: {s} .*built-in models") for s in ("MimeLite", "MAML", "FOMAML")),
             (dict(federated={"clints": 3}), "^federated.clints: no such field"),
             (dict(optimizer={"hyper": {"lr": -1}}), "^optimizer.hyper.lr: "),
             (dict(federated={"local": {"epochs": 5}}), "^federated.local.epochs: .*federated.config"),

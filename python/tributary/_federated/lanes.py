@@ -1,24 +1,37 @@
 """Passes parameters through the lanes of a simulation (cmd/internal/attach/lanes.go)."""
 
-from typing import Any
+from typing import Any, Optional
 
 import numpy as np
 
+from ..errors import Invalid
 from .client_arrays import Arrays
 from .client_calls import Calls
+from .shared_models import is_torch_client
 
 
 class Lane(Calls):
     """Answers one call, whose parameters are in the vector `given`. The trained parameters go to `trained`.
 
     `given` stays intact, so that the call can be repeated. The Go worker also uses it for the lane's next call.
+    A call with a correction may also have the vector `shift`, which stays intact too, and a vector for the `mean`.
     """
 
-    def __init__(self, arrays: Arrays, given: np.ndarray, trained: np.ndarray) -> None:
+    def __init__(
+        self,
+        arrays: Arrays,
+        given: np.ndarray,
+        trained: np.ndarray,
+        shift: Optional[np.ndarray] = None,
+        mean: Optional[np.ndarray] = None,
+    ) -> None:
         self.arrays = arrays
         self.secret_seeds = False
+        self.observed = {}
         self.given = given
         self.trained = trained
+        self.shift = shift
+        self.mean = mean
         self._latest = given
 
     @classmethod
@@ -26,11 +39,37 @@ class Lane(Calls):
         """Returns the lane of a call in the memory that the Go worker shares."""
         given = np.frombuffer(memory, np.float32, arrays.size, call["lane"]["params"])
         trained = np.frombuffer(memory, np.float32, arrays.size, call["lane"]["trained"])
-        return cls(arrays, given, trained)
+        offsets = (call.get("correction", {}).get(name) for name in ("shift", "mean"))
+        shift, mean = (np.frombuffer(memory, np.float32, arrays.size, at) if at else None for at in offsets)
+        return cls(arrays, given, trained, shift, mean)
+
+    @classmethod
+    def apart(cls, arrays: Arrays, given: np.ndarray, shift: Optional[np.ndarray]) -> "Lane":
+        """Returns a lane whose results stay in this process."""
+        return cls(arrays, given, np.empty_like(given), shift, None if shift is None else np.empty_like(given))
 
     def scratch(self) -> "Lane":
         """Returns a lane for the same call, whose results do not reach the Go worker."""
-        return Lane(self.arrays, self.given, np.empty_like(self.given))
+        return Lane.apart(self.arrays, self.given, self.shift)
+
+    def invoke(self, client: Any, call: dict) -> Any:
+        """Calls the client's method, with the correction of its steps that the call asks for."""
+        asked = call.get("correction")
+        if asked is None:
+            return super().invoke(client, call)
+        if not is_torch_client(client):
+            raise Invalid(
+                f"{asked['strategy']} works on the steps of a torch optimizer, and a {type(client).__name__} does not "
+                "show its model: return tributary.TorchClient(model, train) from make_client"
+            )
+        from .corrections import Correction, Vectors
+
+        vectors = Vectors(self.given, self.shift, self.mean if "mean" in asked else None)
+        correction = Correction(client, self.arrays, vectors, asked)
+        with correction.applied():
+            result = super().invoke(client, call)
+        self.observed["steps"] = correction.finish()
+        return result
 
     def vector(self) -> np.ndarray:
         """Returns the parameters of the call, or those of its answer once they are written."""

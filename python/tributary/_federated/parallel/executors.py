@@ -49,6 +49,7 @@ class Task:
     run: str
     call: dict
     given: np.ndarray
+    shift: Optional[np.ndarray]
     state: Optional[bytes]
     snapshot: Optional[bytes] = None
 
@@ -60,6 +61,7 @@ class Reply:
     outcome: bytes
     trained: Optional[np.ndarray] = None
     state: Optional[bytes] = None
+    mean: Optional[np.ndarray] = None  # the mean gradient, if the call's correction asks for it
 
 
 class Tasks:
@@ -85,8 +87,10 @@ class Tasks:
             file = io.BytesIO()
             self._snapshot.write(file)
             self._snapshot_bytes = file.getvalue()
-        given = self._lane_of(call).given.copy()  # An executor may keep its arguments, and the lane is reused.
-        self._submit(Task(self._run, call, given, self._state(call).read_bytes()))
+        lane = self._lane_of(call)
+        given = lane.given.copy()  # An executor may keep its arguments, and the lane is reused.
+        shift = None if lane.shift is None else lane.shift.copy()
+        self._submit(Task(self._run, call, given, shift, self._state(call).read_bytes()))
 
     def waitables(self) -> list[Any]:
         """Returns what becomes readable when a call has ended."""
@@ -107,8 +111,11 @@ class Tasks:
         if reply is None:
             self._submit(dataclasses.replace(task, snapshot=self._snapshot_bytes))
             return []
+        lane = self._lane_of(task.call)
         if reply.trained is not None:
-            self._lane_of(task.call).trained[:] = reply.trained
+            lane.trained[:] = reply.trained
+        if reply.mean is not None and lane.mean is not None:
+            lane.mean[:] = reply.mean
         if reply.state is not None:
             self._state(task.call).write_bytes(reply.state)
         return [(task.call, outcomes.loads(reply.outcome, self._snapshot.classes))]
@@ -180,9 +187,11 @@ def _load(data: bytes) -> tuple[Clients, list[type]]:
 
 
 def _answer(task: Task, clients: Clients, classes: list[type], recorder: outcomes.Recorder) -> Reply:
-    lane = Lane(clients.arrays, np.require(task.given, requirements="W"), np.empty_like(task.given))
+    shift = None if task.shift is None else np.require(task.shift, requirements="W")
+    lane = Lane.apart(clients.arrays, np.require(task.given, requirements="W"), shift)
     state = _CarriedState(task, clients.where(task.call))
     outcome = outcomes.run_call(clients, lane, task.call, state)
     outcome.records = recorder.take()
     has_trained = task.call["method"] == "fit" and outcome.error is None
-    return Reply(outcomes.dumps(outcome, classes), lane.trained if has_trained else None, state.written)
+    mean = lane.mean if has_trained and "mean" in task.call.get("correction", {}) else None
+    return Reply(outcomes.dumps(outcome, classes), lane.trained if has_trained else None, state.written, mean)
