@@ -21,7 +21,6 @@ from torch import nn
 import tributary
 
 CLIENTS = 3000
-WARM_UP = 2  # These rounds are not timed.
 
 
 class Block(nn.Module):
@@ -141,14 +140,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--per-round", type=int, nargs="+", default=[20, 100], help="clients of a round")
     parser.add_argument("--rounds", type=int, default=3, help="timed rounds; the median is printed")
+    parser.add_argument("--warm-up", type=int, default=2, help="rounds that are not timed, at least 1")
     parser.add_argument("--processes", type=int, default=2, help="0 trains in the script's process")
     parser.add_argument("--strategy", default="FedAvg")
     args = parser.parse_args()
     torch.set_num_threads(1)
     for per_round in args.per_round:
         model = resnet18()
-        meter = simulated(model, per_round, WARM_UP + args.rounds, args.processes, args.strategy)
-        readings = meter.readings[WARM_UP - 1 :]
+        meter = simulated(model, per_round, args.warm_up + args.rounds, args.processes, args.strategy)
+        readings = meter.readings[args.warm_up - 1 :]
         ours = statistics.median(after - before for before, after in zip(readings, readings[1:]))
         plain = statistics.median(plain_round(model, per_round) for _ in range(args.rounds))
         print(
