@@ -11,6 +11,7 @@ import (
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/measure"
+	"tributary/round"
 	"tributary/watch"
 	"tributary/worker"
 )
@@ -66,5 +67,50 @@ func TestRunCustom(t *testing.T) {
 	failing := &addingSite{failIn: 2}
 	if w, err := run(failing); !errors.Is(err, errSite) || !slices.Equal(w, []float32{11, 12}) || failing.calls != 6 {
 		t.Errorf("got %v, %v after %d calls; want the parameters of round 1 and the site's error after 6", w, err, failing.calls)
+	}
+}
+
+func addingJob(t *testing.T, strategy string) Custom {
+	spec, err := jobfile.Parse([]byte(`{model: {kind: tensors, tensors: [{name: w, shape: [1]}]}, data: {name: local},
+  federated: {clients: 4, rounds: 3}, strategy: ` + strategy + `}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Custom{Record: job.NewRecord(spec, nil), Initial: []float32{10}, Site: &addingSite{}}
+}
+
+func TestCallbacksCannotChangeTraining(t *testing.T) {
+	var starts []float32
+	c := addingJob(t, "FedAvg")
+	c.Site = &watchingSite{starts: &starts}
+	c.Evaluate = func(_ context.Context, _ uint64, params []float32) ([]measure.Value, error) {
+		clear(params)
+		return nil, nil
+	}
+	c.Hooks.AfterRound = func(_ context.Context, _ *round.Question, params []float32) (bool, error) {
+		clear(params)
+		return false, nil
+	}
+	_, _, err := RunCustom(t.Context(), c, Options{}, func(*watch.Round) error { return nil })
+	if got := slices.Compact(starts); err != nil || !slices.Equal(got, []float32{10, 12, 14}) {
+		t.Errorf("the rounds start from %v, with the error %v; want 10, 12 and 14", got, err)
+	}
+}
+
+// watchingSite records the first parameter with which each call of Fit starts.
+type watchingSite struct {
+	addingSite
+	starts *[]float32
+}
+
+func (s *watchingSite) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[float32]) (measure.Answer, error) {
+	*s.starts = append(*s.starts, r.X[0])
+	return s.addingSite.Fit(ctx, c, r)
+}
+
+func TestSiteIsRefusedForCorrections(t *testing.T) {
+	_, _, err := RunCustom(t.Context(), addingJob(t, "SCAFFOLD"), Options{}, nil)
+	if err == nil || !strings.Contains(err.Error(), "changes the local steps") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }
