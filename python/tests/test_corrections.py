@@ -239,6 +239,14 @@ class WithoutCorrections(InFolder):
             use(config)
             self.assertEqual(config.was_read, number < len(reads), number)
 
+    def test_yaml_writes_the_config_as_a_dict(self):
+        try:
+            import yaml
+        except ImportError:
+            self.skipTest("needs PyYAML")
+        for dump in (yaml.safe_dump, yaml.dump):
+            self.assertEqual(dump(WatchedConfig(proximal_mu=2)), "proximal_mu: 2\n")
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -1,5 +1,6 @@
 """Notices whether a client's `fit` reads the coefficient of FedProx, which only its own loop can apply."""
 
+import sys
 from typing import Any, Iterator
 
 KEY = "proximal_mu"
@@ -8,7 +9,12 @@ KEY = "proximal_mu"
 class WatchedConfig(dict):
     """A config that knows whether `KEY` may have been read. A copy or a loop over its values counts as a read."""
 
-    was_read = False
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.was_read = False
+        if yaml := sys.modules.get("yaml.representer"):  # PyYAML takes only the exact class dict for a mapping.
+            for representer in (yaml.SafeRepresenter, yaml.Representer):
+                representer.add_representer(WatchedConfig, representer.represent_dict)
 
     def __getitem__(self, key: Any) -> Any:
         self.was_read |= key == KEY
