@@ -187,12 +187,18 @@ class Recovery(Machines):
     def test_a_machine_keeps_trying_while_others_train(self):
         self.prepare(2, steps=2000, gate=2000, pace=0.2)
         script = self.dir / "fit.py"
-        script.write_text("import os\nassert not os.path.exists('no-driver')\n" + script.read_text())
-        (self.home(1) / "no-driver").touch()
-        a, b = self.launch_all(FLAG)
+        check = "import os\nassert not os.path.exists('no-gpu-' + os.environ['TRIBUTARY_LOCAL_RANK'])\nprint('has a GPU')\n"
+        script.write_text(check + script.read_text())
+        for index in 0, 1:
+            (self.home(1) / f"no-gpu-{index}").touch()
+        a, b = self.launch_all(FLAG, "-n", "2")
         self.says(b, "(?s)tries again in 10s.*tries again in 20s")
-        (self.home(1) / "no-driver").unlink()
+        (self.home(1) / "no-gpu-0").unlink()
         self.wait_for("a step on the second machine", lambda: self.pulled(1))
+        self.wait_for("the third failure", lambda: b.output.count("process 1 failed and is not restarted") >= 3)
+        (self.home(1) / "no-gpu-1").unlink()
+        self.says(b, r"(?s)process 1 starts again.*\[1\] has a GPU")
+        self.wait_for("steps of both processes", lambda: len(set(self.pulled(1)[-2:])) == 1)
         for i in 0, 1:
             (self.dir / f"fail-{i}").touch()
         self.ends([a, b], 1)

@@ -151,12 +151,10 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		l.parts.Run(fmt.Sprintf("process %d", i), true, func(work context.Context) error {
 			defer running.Done()
 			p := watcher.processes[i]
-			ends[i] = l.keepRunning(ctx, watcher, p, func() error {
+			ends[i] = l.keepTrying(ctx, watcher, p, func() error {
 				err := l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
 				return watcher.shares.classify(p, err)
 			})
-			p.end(ends[i].err)
-			watcher.shares.noteEnd()
 			if p.reused != "" {
 				l.reused.Store(&p.reused)
 			}

@@ -105,7 +105,7 @@ func (w *watcher) remindOfProcesses() {
 	training := 0
 	for _, p := range w.processes {
 		switch s := p.snapshot(); {
-		case s.failure != nil:
+		case s.failure != nil && !w.l.cmd.retriesAfter(s.failure):
 			absent = append(absent, strconv.Itoa(p.index))
 		case s.outlivesJobs():
 			lingering = append(lingering, strconv.Itoa(p.index))
