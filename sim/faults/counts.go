@@ -87,6 +87,8 @@ type Counts struct {
 	Flushed        uint64 `json:"flushed"` // contributions that a flush confirmed to be in the model
 	NotFlushed     uint64 `json:"not_flushed"`
 	ClosesReplayed uint64 `json:"closes_replayed"` // commits of steps that an earlier timeline had already committed
+
+	OptimizersLoaded uint64 `json:"optimizers_loaded"` // states that a worker has assembled from the shares of all ranks
 }
 
 func (c *Counts) add(o *Counts) {

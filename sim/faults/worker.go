@@ -62,6 +62,7 @@ type worker struct {
 	states map[int][]byte // the application's state of each rank before its next step
 	owed   []rankStep     // the pushes that are not yet known to be applied or lost
 
+	optimizer optimizer                   // in a job whose workers compute the update
 	reading   reading                     // the worker's lookups of rows, in a job with embedding tables
 	begunWith map[int]client.Contribution // by rank, the gradients of which pushPrefixes has pushed a first part
 }
@@ -303,6 +304,10 @@ func (x *worker) besides() {
 	}
 	if x.w.plan.hasTables() {
 		x.lookUp()
+		return
+	}
+	if x.w.plan.Rule == optim.External {
+		x.catchUp()
 		return
 	}
 	x.computeLater()

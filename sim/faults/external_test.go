@@ -1,0 +1,38 @@
+package faults
+
+import (
+	"testing"
+
+	"tributary/internal/tier"
+	"tributary/optim"
+	"tributary/round"
+)
+
+// Jobs whose workers compute the update keep the optimizer's state, which travels in pieces, through all faults.
+// FAULT_FROM and FAULT_SEEDS choose the first seed, and the number of runs of each kind.
+func TestExternal(t *testing.T) {
+	runs := tier.Pick[uint64](1, 10, 100)
+	var total Counts
+	for kind, is := range map[string]func(*Plan) bool{
+		"streaming":       func(p *Plan) bool { return p.Closing == round.Closing{} && p.Faults.WorkerCrash > 0 },
+		"not recomputing": func(p *Plan) bool { return !p.Recompute },
+		"with replicas":   (*Plan).hasBackups,
+		"in bundles":      func(p *Plan) bool { return p.Bundle > 0 },
+		"with commands":   func(p *Plan) bool { return p.Operator.Commands > 0 },
+	} {
+		for seed, left := External+number(t, "FAULT_FROM", 0), number(t, "FAULT_SEEDS", runs); left > 0; seed++ {
+			if p := NewPlan(seed); p.Rule != optim.External || !is(&p) {
+				continue
+			}
+			left--
+			r := Run(seed, nil)
+			if total.add(&r.Counts); !r.OK {
+				t.Errorf("%s, seed %d: %s\n\t%s\n\treplay: %s", kind, seed, r.Plan, r.Fault, r.Replay)
+			}
+		}
+	}
+	t.Logf("%d pieces, %d optimizers loaded, %d timelines", total.StatePieces, total.OptimizersLoaded, total.Timelines)
+	if total.StatePieces == 0 || total.OptimizersLoaded == 0 {
+		t.Error("no piece was sent, or no worker has loaded an optimizer")
+	}
+}
