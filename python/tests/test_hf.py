@@ -17,6 +17,7 @@ import torch
 
 import tributary
 from cluster import PS, Cluster
+from own_optimizers import GlobalScale
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
 from tributary.batches import Batches
@@ -103,6 +104,19 @@ class HuggingFace(unittest.TestCase):
                 resumed = self.trainer({"optim": optim}, job=optim)
                 self.assertEqual(resumed.train().global_step, llama.STEPS)
                 self.assertLess(distance(resumed.model, plain.model), 1e-5)
+
+    def test_optimizer_that_the_servers_lack(self):
+        own = {"optimizer_cls_and_kwargs": (GlobalScale, {"lr": 0.05})}  # Its state is in its parameter group.
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(6, 2) * 2, 2)
+        plain.optimizer_cls_and_kwargs = own["optimizer_cls_and_kwargs"]
+        plain.train()
+        with self.assertRaises(MemoryError):
+            self.trainer(callbacks=self.crash_at(9), **own).train(resume_from_checkpoint=str(self.dir / "plain" / "checkpoint-6"))
+        resumed = self.trainer(**own)
+        resumed.train()
+        self.assertLess(distance(resumed.model, plain.model), 1e-5)
+        saved = torch.load(self.dir / "job" / "checkpoint-12" / "optimizer.pt")
+        self.assertAlmostEqual(saved["param_groups"][0]["squares"], plain.optimizer.param_groups[0]["squares"], places=3)
 
     def test_overlap_unless_a_callback_sees_the_gradients(self):
         class Watches(transformers.TrainerCallback):

@@ -13,6 +13,7 @@ import torch
 
 import tributary
 from cluster import Cluster, long
+from own_optimizers import GlobalScale
 from test_epochs import warnings as logged
 from test_run import Launch
 
@@ -83,6 +84,21 @@ class Lightning(Launch):
                     self.assertEqual((trainer.global_step, trainer.current_epoch), (20, 5))
                     self.assertEqual(os.path.basename(trainer.checkpoint_callback.best_model_path), "epoch=1-step=8.ckpt")
                 self.assertEqual(plain.global_step, 20)
+
+    def test_optimizer_that_the_servers_lack(self):
+        class Own(lit.Module):
+            def configure_optimizers(self):
+                optimizer = GlobalScale(self.parameters())
+                return [optimizer], [torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.7)]
+
+        twin, module = Own(8), Own()
+        self.fit(twin, None, max_epochs=3)
+        with logged() as lines:
+            with self.assertRaises(MemoryError):
+                self.fit(Own(at=crash_at(6)), "own", max_epochs=3)
+            self.fit(module, "own", max_epochs=3)
+        self.assert_close(module, twin)
+        self.assertEqual(["every process runs" in line for line in lines if "resuming" not in line], [True], lines)
 
     @long
     def test_state_after_a_rollback_and_after_its_loss(self):

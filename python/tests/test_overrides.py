@@ -145,7 +145,8 @@ class OneProcess(unittest.TestCase):
         for optimizer, text in [(Lamb(groups(model), trust_clip=True), "trust_clip=True"), (Lion(groups(model), caution=True), "caution=True"),
                                 ([Lamb(groups(model.body)), Lion(model.head.parameters())], "max_grad_norm=None")]:
             with self.assertRaisesRegex(tributary.Invalid, text):
-                self.wrap(model, optimizer, steps=1)
+                self.wrap(model, optimizer, steps=1, rule="sam")
+            self.assertEqual(self.wrap(model, optimizer, steps=1).session.rule, "external")
 
     @long
     def test_lamb_continues_from_the_jobs_state(self):

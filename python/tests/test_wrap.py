@@ -328,9 +328,9 @@ class Wrap(unittest.TestCase):
         ]
         if hasattr(optim, "Muon"):
             cases.append((optim.Muon([model.head.weight], ns_steps=3), "ns_steps=3"))
-        for optimizer, text in cases:
+        for optimizer, text in cases:  # Without rule=, the workers would run the optimizers that the servers lack.
             with self.subTest(text), self.assertRaisesRegex(tributary.Invalid, text):
-                self.wrap(model, optimizer, steps=1)
+                self.wrap(model, optimizer, steps=1, rule="sam")
         with self.assertRaisesRegex(TypeError, "no argument lr="):
             self.wrap(model, optim.Adam(every), lr=0.1)
         opt = self.wrap(model, optim.Adamax(every), steps=5)

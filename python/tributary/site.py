@@ -19,6 +19,7 @@ class Site:
 
     sharded = False  # whether each process has only a part of the model
     on_summons: Callable  # is called in the other processes with the arguments of `summon`
+    _awaited = 0  # the calls of `first` for whose answers they wait
 
     def __init__(self, group, device):
         self.group, self.device = group, device
@@ -30,10 +31,13 @@ class Site:
         error, in all of them."""
         answer = None
         if self.me == 0:
+            self._awaited += 1
             try:
                 answer = {"is": what()}
             except (errors.TributaryError, ValueError) as e:
                 answer = {"error": str(e), "kind": type(e).__name__}
+            finally:
+                self._awaited -= 1
         answer = json.loads(self._broadcast(json.dumps(answer).encode()))
         while "summons" in answer:
             with contextlib.suppress(errors.TributaryError, ValueError):  # The first process answers with the error.
@@ -45,6 +49,8 @@ class Site:
 
     def summon(self, arguments: list, what: Callable[[], Any]) -> Any:
         """Calls what() in the first process, from within `first`, while the waiting ones call on_summons(*arguments)."""
+        if not self._awaited:  # The script is ending, and other workers do what is left.
+            raise errors.Done("the other processes of the group have left the job")
         self._broadcast(json.dumps({"summons": arguments}).encode())
         return self.together(what)
 

@@ -34,7 +34,7 @@ class HandRates:
         for group in groups:
             if type(group["lr"]) is float:
                 group["lr"] *= 1.0  # This makes a new object, so that a write of the same number shows too.
-        keys = ((g, key) for g in groups for key in ("lr", momentum_key(g)) if g.get(key) is not None)
+        keys = ((g, key) for g in groups for key in ("lr", momentum_key(g)) if _has_number(g, key))
         self._begun = [(g, key, read(g, key)) for g, key in keys]
 
     def take(self, schedulers: Sequence[Any], expected: bool) -> list[Write]:
@@ -56,6 +56,15 @@ class HandRates:
         changed = [w for w in writes if w.key == "lr" and w.after != w.before]
         stepped = {id(w.group) for w in changed if w.after in scheduled.get(id(w.group), ())}
         return [w for w in writes if id(w.group) not in stepped]
+
+
+def _has_number(group: dict, key: str) -> bool:
+    """Reports whether `read` understands an option. Optimizers that run in the workers may have any value there."""
+    try:
+        read(group, key)
+    except (LookupError, RuntimeError, TypeError, ValueError):
+        return False
+    return True
 
 
 def overrules(groups: Sequence[dict], schedulers: Sequence[Any]) -> bool:

@@ -5,7 +5,7 @@ from typing import Any, Sequence
 import torch
 
 from .._base.arguments import clip_section, plain
-from ..errors import Invalid
+from .torch_rules import Untranslatable
 
 RULE = "lamb_clip"
 
@@ -16,9 +16,9 @@ def share_norm(optimizers: Sequence[torch.optim.Optimizer], groups: list[dict], 
     if len(clipped) < 2:
         return
     if len(optimizers) > 1:
-        raise Invalid(
-            "Lamb has max_grad_norm over several groups, which the servers cannot compute beside another optimizer: "
-            "use max_grad_norm=None, and pass clip= to wrap() for the norm of the whole model"
+        raise Untranslatable(
+            "Lamb has max_grad_norm over several groups, which the servers cannot compute beside another optimizer",
+            "use max_grad_norm=None, and pass clip= to wrap() for the norm of the whole model",
         )
     own = {} if options.get("clip") is None else clip_section(plain(options["clip"]))
     clip = {**(options.get("settings") or {}).get("optimizer", {}).get("clip", {}), **own}

@@ -1,0 +1,118 @@
+"""Optimizers that run in the workers, in real processes beside real DDP over gloo. All comparisons are bitwise."""
+
+import os
+import signal
+from unittest import mock
+
+import torch
+import torch.distributed as dist
+from torch.nn.parallel import DistributedDataParallel
+
+import tributary
+from cluster import long
+from groups import Groups
+from own_optimizers import LARS, Layers, all_five, set_rates, train, weights
+from tributary._wrap.updates import Updates
+
+STEPS = 10
+
+
+class Divided(LARS):
+    """Each process of a group updates some tensors and keeps only their state, as the original Muon does."""
+
+    @torch.no_grad()
+    def step(self):
+        parameters = self.param_groups[0]["params"]
+        for i, p in enumerate(parameters):
+            if i % dist.get_world_size() != dist.get_rank():
+                p.grad = None
+        super().step()
+        for i, p in enumerate(parameters):
+            dist.broadcast(p, i % dist.get_world_size())
+
+
+def divided(model):
+    return [Divided(model.parameters())]
+
+
+class UnderDDP(torch.nn.Module):
+    """Gives each process of a group the batches of one rank."""
+
+    def __init__(self, model):
+        super().__init__()
+        self.model = model
+
+    def forward(self, rank, step):
+        return self.model(dist.get_rank(), step)
+
+
+def train_ddp(make):
+    model = Layers()
+    ddp = DistributedDataParallel(model, find_unused_parameters=True)
+    optimizers = make(model)
+    for step in range(STEPS):
+        model.zero_grad(set_to_none=True)
+        ddp(dist.get_rank(), step).backward()
+        set_rates(optimizers, step)
+        for optimizer in optimizers:
+            optimizer.step()
+    return weights(model)
+
+
+def die(*_):
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+class External(Groups):
+    def ddp(self, make):
+        return self.finish(self.start(2, train_ddp, make))[0]
+
+    def train_group(self, job, make, until=None, ranks=1):
+        model = Layers()
+        ddp = DistributedDataParallel(UnderDDP(model), find_unused_parameters=True)
+        optimizers = make(model)
+        opt = tributary.wrap(ddp, optimizers, job, steps=STEPS, ranks=ranks, nats=self.nats)
+        train(ddp, optimizers, opt, until)
+        opt.close()
+        return weights(model)
+
+    @long
+    def test_groups_restart(self):
+        for job, make, ranks in ("same", all_five, 1), ("divided", divided, 2):
+            self.finish(self.start(2, self.train_group, job, make, 5, ranks))
+            self.assertEqual(self.finish(self.start(2, self.train_group, job, make, None, ranks)), [self.ddp(make)] * 2, job)
+
+    @long
+    def test_errors_reach_all_processes(self):
+        def refused(pattern, job, make):
+            self.assert_refused(pattern, self.train_group, job, make)
+
+        self.finish(self.start(2, self.train_group, "refused", divided, 2))
+        self.finish(self.start(2, refused, "that of Divided with", "refused", all_five))
+        self.finish(self.start(3, refused, "use groups of 2", "refused", divided))
+
+    def train_alone(self, job, first_phase=None, second_phase=None, workers=1):
+        """Trains without a group, and is killed in a phase of the step that one of the arguments names."""
+        write_share = Updates.write_share
+        model = Layers()
+        optimizers = all_five(model)
+
+        def dying(updates, rank, allocate):
+            return (die if updates.count - 1 == second_phase else write_share)(updates, rank, allocate)
+
+        with mock.patch.object(Updates, "write_share", dying):
+            opt = tributary.wrap(model, optimizers, job, steps=STEPS, ranks=2, nats=self.nats, settings={"workers": workers})
+            train(model, optimizers, opt, first_phase)
+        return weights(model) if opt.ended else die()
+
+    @long
+    def test_only_worker_is_killed(self):
+        for first, second in (2, None), (None, 4), (None, 7):
+            self.finish(self.start(1, self.train_alone, "alone", first, second), -signal.SIGKILL)
+        self.assertEqual(self.finish(self.start(1, self.train_alone, "alone")), [self.ddp(all_five)])
+
+    def test_survivor_completes_the_second_phase(self):
+        doomed = self.start(1, self.train_alone, "two", None, 4, 2)
+        survivor = self.start(1, self.train_alone, "two", None, None, 2)
+        self.finish(doomed, -signal.SIGKILL)
+        self.assertEqual(self.finish(survivor), [self.ddp(all_five)])

@@ -1,0 +1,115 @@
+"""A job whose update the servers compute says which code of the script's optimizer it does not run."""
+
+import functools
+import types
+import unittest
+from unittest import mock
+
+import torch
+from torch import optim
+
+from own_optimizers import Layers, Lookahead, train
+from test_external import HAS_HOOKS, WithJobs, nothing
+from tributary._wrap.own_code import OwnCode
+
+
+def disguised(function):
+    @functools.wraps(function)
+    def step(*args, **options):
+        return function(*args, **options)
+
+    return step
+
+
+def hook(optimizer, args, options):
+    pass
+
+
+def adamw(cls=optim.AdamW):
+    return cls([torch.zeros(1, requires_grad=True)])
+
+
+class Finds(unittest.TestCase):
+    def found(self, optimizer):
+        return OwnCode([optimizer]).find(adamw())
+
+    def test_nothing_in_plain_optimizers(self):
+        class Named(optim.AdamW):
+            def state_dict(self):
+                return {}
+
+        for optimizer in adamw(), adamw(Named), optim.SGD(adamw().param_groups[0]["params"], lr=0.1):
+            optim.lr_scheduler.StepLR(optimizer, 1)
+            self.assertIsNone(self.found(optimizer))
+
+    def test_replaced_step(self):
+        class Disguised(optim.AdamW):
+            step = disguised(optim.AdamW.step)
+
+        on_instance, under_scheduler, partial = adamw(), adamw(), adamw()
+        on_instance.step = disguised(on_instance.step)
+        under_scheduler.step = types.MethodType(disguised(optim.AdamW.step), under_scheduler)
+        optim.lr_scheduler.StepLR(under_scheduler, 1)
+        partial.step = functools.partial(hook, partial, (), {})
+        for optimizer in on_instance, under_scheduler, partial, adamw(Disguised):
+            self.assertRegex(self.found(optimizer), r"own step\(\) of \w+ is not run")
+        with mock.patch.object(optim.AdamW, "step", disguised(optim.AdamW.step)):
+            self.assertRegex(self.found(adamw()), r"own step\(\) of AdamW")
+
+    @unittest.skipUnless(hasattr(optim.AdamW, "_init_group"), "this torch has no such helper")
+    def test_overridden_helper(self):
+        class Helped(optim.AdamW):
+            def _init_group(self, *args):
+                return super()._init_group(*args)
+
+        self.assertRegex(self.found(adamw(Helped)), r"own _init_group\(\) of Helped")
+
+    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
+    def test_hooks(self):
+        optimizer, result = adamw(), adamw()
+        own_code = OwnCode([optimizer])
+        of_torch = optim.Optimizer.__init__.__globals__
+        for register, text in [
+            (optimizer.register_step_pre_hook, "hook hook of AdamW is not run"),
+            (optimizer.register_step_post_hook, "hook hook of AdamW is not run"),
+            (result.register_step_post_hook, "around each rank's push"),
+            (of_torch["register_optimizer_step_pre_hook"], "around each rank's push"),
+        ]:
+            with register(hook):
+                self.assertIn(text, own_code.find(result))
+            self.assertIsNone(own_code.find(result))
+
+
+class Warns(WithJobs):
+    servers = 1
+
+    def test_once_and_keeps_the_rule(self):
+        for late in False, True:
+            self.new_job()
+            self.warnings.clear()
+            model = Layers()
+            optimizer = optim.SGD(model.parameters(), lr=0.1)
+            if not late:
+                optimizer.step = disguised(optimizer.step)
+            opt = self.wrap(model, optimizer, steps=4)
+            train(model, [], opt, 2, nothing)
+            self.assertEqual(len(self.warnings), not late)
+            optimizer.step = disguised(optimizer.step)
+            train(model, [], opt, None, nothing)
+            self.assertEqual(opt.session.rule, "sgd")
+            self.assertEqual(len(self.warnings), 1)
+            self.assertRegex(self.warnings[0], r'step\(\) of SGD is not run.*rule="external"')
+
+    def test_wrapper_around_the_result(self):
+        model = Layers()
+        opt = self.wrap(model, optim.SGD(model.parameters(), lr=0.5), ranks=1)
+        outer = Lookahead(opt)
+        while not opt.ended:
+            opt.zero_grad()
+            model(*opt.unit).backward()
+            outer.step()
+        self.assertTrue(self.said("pass the wrapper to wrap()"), self.warnings)
+
+
+if __name__ == "__main__":
+    unittest.main()
