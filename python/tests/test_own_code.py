@@ -110,6 +110,12 @@ class Warns(WithJobs):
             outer.step()
         self.assertTrue(self.said("pass the wrapper to wrap()"), self.warnings)
 
+    def test_wrapper_that_changes_gradients(self):
+        model = Layers()
+        opt = self.wrap(model, optim.SGD(model.parameters(), lr=0.5), steps=1)
+        train(model, [], opt, before_step=lambda *_: model.layers[0].weight.grad.mul_(2))
+        self.assertTrue(self.said("such as LARC, pass the wrapper to wrap()"), self.warnings)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -109,8 +109,8 @@ class Overrides:
                 differs = group[key] is not value and plain(group[key]) != value
                 if differs and (reason := self._obstacle(i, group, key)):
                     raise Invalid(
-                        f"job {self._job!r}: {key} of param_groups[{i}] changed from {value} to {group[key]}, {reason}; "
-                        'a new job with wrap(…, rule="external") follows any change'
+                        f"job {self._job!r}: {key} of param_groups[{i}] changed from {value} to {group[key]}, "
+                        f'{reason}; a new job with wrap(…, rule="external") follows any change'
                     )
 
     def _obstacle(self, i: int, group: dict, key: str) -> str:

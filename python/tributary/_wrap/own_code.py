@@ -16,7 +16,7 @@ GLOBAL_HOOKS = ("_global_optimizer_pre_hooks", "_global_optimizer_post_hooks")
 
 
 class OwnCode:
-    """Watches optimizers for step hooks, a replaced step() and overridden helpers. A script may add them at any time."""
+    """Watches optimizers for step hooks, a replaced step() and overridden helpers, which may come at any time."""
 
     def __init__(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
         self._watched = [(o, translated_class(o), _methods_of_step(translated_class(o))) for o in optimizers]
