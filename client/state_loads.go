@@ -137,7 +137,9 @@ func (rs *rankSet) awaits(k stateKey, m *wire.Message) bool {
 		return false // the state belongs to the rank's previous client
 	}
 	x, asked := rs.loaded[k]
-	return asked && !x.come && m.Sound() && !m.Code.Retry()
+	// A request that left before the worker had heard of a failover or a rollback counts as lost, and is repeated.
+	outdated := m.Code == wire.ErrStaleEpoch || m.Code == wire.ErrStaleTimeline
+	return asked && !x.come && m.Sound() && !m.Code.Retry() && !outdated
 }
 
 func stateKeyOf(m *wire.Message) stateKey {

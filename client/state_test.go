@@ -196,3 +196,16 @@ func TestLoadOverASlowLink(t *testing.T) {
 		t.Errorf("after a long silence: %v", err)
 	}
 }
+
+// The refusal of a request that left before a failover or a rollback does not end the load.
+func TestLoadOutlastsAnOutdatedRequest(t *testing.T) {
+	for _, code := range []wire.Code{wire.ErrStaleEpoch, wire.ErrStaleTimeline} {
+		x := withStates(t, newServers)
+		x.load(wire.StateHead)
+		x.fromShard(0, wire.Header{Kind: wire.State, Step: 3, Code: code}, nil)
+		x.fromShard(0, wire.Header{Kind: wire.State, Step: 3, CRC: wire.Checksum([]byte("head"))}, []byte("head"))
+		if state, _, err := x.s.Loaded(0, 3); err != nil || string(state) != "head" {
+			t.Errorf("after %q: got %q, %v", code, state, err)
+		}
+	}
+}
