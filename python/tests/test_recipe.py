@@ -3,7 +3,10 @@
 import contextlib
 import importlib.util
 import io
+import os
+import pathlib
 import re
+import sys
 import unittest
 from unittest import mock
 
@@ -178,11 +181,28 @@ class Outsiders(Jobs):
         self.assertEqual(self.hears("alone", lambda opt, kept, _: kept.step(), ranks=1), [])
 
     def test_another_job(self):
-        other = network()
-        inner = torch.optim.SGD(other.parameters(), lr=0.01)
-        job = tributary.DiLoCo(other, inner, "other", every=100, steps=2, nats=self.cluster.nats)
-        self.addCleanup(job.close)
-        self.assertEqual(self.hears("", lambda *_: self.turn(inner, other, torch.ones(2, 4))), [])
+        for fragments in None, 1:
+            other = network()
+            inner = torch.optim.SGD(other.parameters(), lr=0.01)
+            job = tributary.DiLoCo(other, inner, f"other-{fragments}".lower(), every=100, steps=2, fragments=fragments, nats=self.cluster.nats)
+            self.addCleanup(job.close)
+            self.assertEqual(self.hears(fragments, lambda *_: self.turn(inner, other, torch.ones(2, 4))), [])
+
+    @long
+    def test_compiled_step_stays_one_graph(self):
+        def graphs():
+            torch._dynamo.reset()
+            counts = []
+            torch.compile(other.step, backend=lambda graph, _: counts.append(1) or graph)()
+            return len(counts)
+
+        head = torch.nn.Linear(1, 1)
+        head(torch.ones(1)).backward()
+        other = torch.optim.SGD(head.parameters(), lr=0.1)
+        with mock.patch.dict(sys.modules["torch.optim.optimizer"]._global_optimizer_post_hooks, clear=True):
+            alone = graphs()
+        self.wrap(network(), steps=1, ranks=2)
+        self.assertEqual(graphs(), alone)
 
     def test_overlap_stays_on(self):
         from tributary._loop.overlap import _global_pre_hooks
@@ -223,6 +243,27 @@ class Frameworks(Jobs):
             opt = self.wrap(network(), job, steps=2, ranks=ranks)
             yield opt, lines
         opt.close()
+
+    @unittest.skipUnless(all(map(importlib.util.find_spec, ("transformers", "pytorch_lightning"))), "needs the trainers")
+    def test_trainers_say_what_they_train(self):
+        import lit
+        import llama
+        from tributary.hf import Trainer
+
+        class Ordered(Trainer):
+            def _get_train_sampler(self, *_):
+                return torch.utils.data.SequentialSampler(self.train_dataset)
+
+        folder = pathlib.Path(self.cluster.path("trainers"))
+        with recipes() as lines, mock.patch.dict(os.environ, TRIBUTARY_NATS=self.cluster.nats):
+            for cls in Trainer, Ordered:
+                arguments = llama.arguments(folder / cls.__name__, max_steps=2, warmup_steps=0)
+                cls(llama.llama(), arguments, train_dataset=llama.examples(), data_collator=llama.collate, job=cls.__name__.lower(), ranks=2).train()
+            trainer = lit.trainer(folder / "lightning", max_epochs=2)
+            tributary.lightning.adopt(trainer, "lightning", ranks=2)
+            trainer.fit(lit.Module(7))
+        self.assertEqual(lines, ["a step has 8 examples (2 ranks, 2 batches of 2); 2 steps are 0.25 epochs; the first rate is 0.003"] * 2
+                         + ["a step has 28 examples (2 ranks, 2 batches of 7); 4 steps are 2 epochs; the first rate is 0.05"])
 
     def test_prepared_objects_are_refused_with_the_order_that_works(self):
         for name, prepare, prepare_loader in (("Accelerate", self.accelerator.prepare, self.accelerator.prepare),

@@ -7,6 +7,7 @@ import signal
 import threading
 import unittest
 
+import listed
 from cluster import long
 from test_run import Launch
 
@@ -171,6 +172,13 @@ class Waiting(Plans):
     def test_machines(self):
         """Both scripts end, and so does the worker that they share."""
         self.survives_a_takeover(2, "--machines", "1", settings=WAIT)
+
+    @long
+    def test_list_of_machines(self):
+        flags = "--machines", "localhost", "--port", str(listed.Machines.free_ports(self))
+        self.survives_a_takeover(2, *flags, settings=WAIT)
+        out = self.train(1, "--max-restarts", "0", *flags, code=1, kills=[10], victim=0, settings=WAIT)
+        self.assertIn("keeps rank 0 for process 0, which has failed for good", out)
 
     @long
     def test_name_lasts_through_ctrl_c(self):

@@ -11,25 +11,53 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/internal/wake"
 	"tributary/job"
 	"tributary/watch"
 )
 
-// checkAwaited ends the run if a job with on_loss: wait keeps a rank for a process of this launcher that will not come.
-// It returns an error if it could not read the jobs.
-func (w *watcher) checkAwaited(ctx context.Context) error {
+// watchAwaited checks each job with on_loss: wait when the scripts have joined it, and again while a process is missing.
+func (w *watcher) watchAwaited(ctx context.Context) {
+	checked := 0
+	for admin.Sleep(ctx, wake.Align(askEvery)) {
+		names := w.waitingJobs()
+		isDue := len(names) > checked || len(names) > 0 && w.lacksProcess()
+		if isDue && w.checkAwaited(ctx, names) == nil {
+			checked = len(names)
+		}
+	}
+}
+
+// checkAwaitedAtEnd is the last check, for a job that other launchers train too. Scripts that have failed before they
+// joined it may still be awaited from an earlier launch.
+func (w *watcher) checkAwaitedAtEnd(ctx context.Context) {
+	othersTrain := w.l.cmd.joins() || w.l.cmd.list != nil // Otherwise the jobs are stopped next.
+	if othersTrain && w.any(func(s processState) bool { return s.failure != nil }) {
+		_ = w.checkAwaited(ctx, append(w.waitingJobs(), w.l.cmd.Job)) // A cluster that does not answer stops no job either.
+	}
+}
+
+// waitingJobs returns the names of the jobs with on_loss: wait that the scripts have joined.
+func (w *watcher) waitingJobs() []string {
+	all := map[string]string{}
+	for _, p := range w.processes {
+		maps.Copy(all, p.snapshot().workers)
+	}
+	return slices.Collect(maps.Keys(all))
+}
+
+// checkAwaited ends the run if one of the named jobs keeps a rank for a process of this launcher that will not come. It
+// returns an error if it could not read the jobs.
+func (w *watcher) checkAwaited(ctx context.Context, names []string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var states []processState
-	var joined []string
 	for _, p := range w.processes {
-		s := p.snapshot()
-		states = append(states, s)
-		joined = slices.AppendSeq(joined, maps.Keys(s.jobs))
+		states = append(states, p.snapshot())
 	}
-	jobs, err := w.l.jobs(ctx, joined...)
+	jobs, err := w.l.jobs(ctx, names...)
 	for _, j := range jobs {
-		if j.rec.Spec.OnLoss != job.Wait || j.state.Finished || j.state.Halted {
+		if !slices.Contains(names, j.rec.Name) || j.rec.Spec.OnLoss != job.Wait || j.state.Finished || j.state.Halted {
 			continue
 		}
 		for rank, holder := range j.state.Ranks {
@@ -46,11 +74,6 @@ func (w *watcher) checkAwaited(ctx context.Context) error {
 func (w *watcher) lacksProcess() bool {
 	return w.any(func(s processState) bool { return s.ended }) &&
 		w.any(func(s processState) bool { return !s.ended && !s.outlivesJobs() })
-}
-
-// hasUsedName reports whether a script has joined a job that waits for lost workers.
-func (w *watcher) hasUsedName() bool {
-	return w.any(func(s processState) bool { return len(s.workers) > 0 })
 }
 
 func (w *watcher) any(holds func(processState) bool) bool {

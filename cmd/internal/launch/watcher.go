@@ -82,16 +82,13 @@ func (d *lasting) look(holds bool, first time.Duration) bool {
 // run watches until ctx ends.
 func (w *watcher) run(ctx context.Context) {
 	go func() {
-		checked := false
 		for admin.Sleep(ctx, wake.Align(askEvery)) {
 			if w.l.watchesAll() {
 				w.countAllTimeouts(ctx)
 			}
-			if !checked || w.lacksProcess() {
-				checked = w.checkAwaited(ctx) == nil
-			}
 		}
 	}()
+	go w.watchAwaited(ctx)
 	for admin.Sleep(ctx, wake.Align(watchEvery)) {
 		w.remindOfProcesses()
 		w.shares.look()
@@ -233,11 +230,8 @@ type hopeless struct{ error }
 func (w *watcher) close(ctx context.Context) error {
 	_ = os.RemoveAll(w.folder)
 	w.countAllTimeouts(ctx)                               // Another launcher may have stopped the job for that reason.
-	othersTrain := w.l.cmd.joins() || w.l.cmd.list != nil // Otherwise the jobs are stopped next.
-	if othersTrain && w.any(func(s processState) bool { return s.failure != nil }) {
-		_ = w.checkAwaited(ctx) // A cluster that does not answer cannot stop a job either.
-	}
-	w.name.release(w.hasUsedName())
+	w.checkAwaitedAtEnd(ctx)
+	w.name.release(len(w.waitingJobs()) > 0)
 	w.mu.Lock()
 	verdict, stuckJob := w.verdict, w.stuckJob
 	w.mu.Unlock()

@@ -70,10 +70,10 @@ class Outsiders:
         self._member.warn(
             "job %r: %s trains parameters outside of the job, so each process trains a private copy from its own "
             "batches, and a restart loses it: pass both optimizers, as in "
-            "tributary.%s(torch.nn.ModuleList([model, other]), [first, second])",
+            "tributary.%s(torch.nn.ModuleList([model, other]), [first, second])%s",
             self._member.job,
             type(optimizer).__name__,
-            "wrap" if self._member.kind.checks_changes else "DiLoCo",
+            *(("wrap", ", and step only the result") if self._member.kind.checks_changes else ("DiLoCo", "")),
         )
 
 
