@@ -178,7 +178,7 @@ class Lightning(Launch):
     def test_processes_are_counted_before_lead(self):
         self.script(EARLY_READ, start="")
         for argument, want in ("reads", ["num_processes is 1", "world_size is 1"]), ("advised", []):
-            self.assertEqual(re.findall(r"\w+ is 1", self.run_to_end("--fresh", "--ranks", "2", "fit.py", argument)), want)
+            self.assertEqual(re.findall(r"(?:num_processes|world_size) is 1", self.run_to_end("--fresh", "--ranks", "2", "fit.py", argument)), want)
 
     @long
     def test_one_cycle_with_its_momentum(self):

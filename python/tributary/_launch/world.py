@@ -62,16 +62,21 @@ class Watch:
     """Passes what a script does to the `World` of its job, or keeps it until a job is known.
 
     Attributes:
-        of_role: Returns the world of `lead` or of a trainer, which comes before that of the job that was joined last.
+        of_role: Returns the world of `lead` or of a trainer.
     """
 
     def __init__(self) -> None:
         self.of_role: Callable[[], Optional[World]] = type(None)
         self._early: dict[str, Callable[[World], None]] = {}
 
+    def _choose(self, joined: Optional[World]) -> Optional[World]:
+        """Returns the role's world, unless the script has joined another job: a role may outlive its own."""
+        of_role = self.of_role()
+        return of_role if joined is None or (of_role is not None and of_role.job == joined.job) else joined
+
     def note(self, kind: str, event: Callable[[World], None]) -> None:
         """Calls `event` with the world, now or in `report_early`. Only the last early event of a kind is kept."""
-        world = self.of_role() or _joined_world()
+        world = self._choose(_joined_world())
         if world is None:
             self._early[kind] = event
         else:
@@ -80,7 +85,7 @@ class Watch:
     def report_early(self, world: World) -> None:
         """Tells a world what the script has done before its job was known."""
         while self._early:
-            self._early.pop(next(iter(self._early)))(self.of_role() or world)
+            self._early.pop(next(iter(self._early)))(self._choose(world) or world)
 
 
 class Count:
