@@ -75,7 +75,7 @@ func (s *Session) applyAssignment() {
 	}
 	for rank := range s.plan.Ranks {
 		mine := s.ranks.isAssigned(rank)
-		if r := s.ranks.served[rank]; r != nil && (!mine || s.ranks.hasNewClient(r)) {
+		if r := s.ranks.served[rank]; r != nil && (!mine || s.ranks.beginsAnew(r)) {
 			s.ranks.remove(rank)
 			s.encoder.dropResidual(rank)
 			s.pushes.discardRank(rank)

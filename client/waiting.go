@@ -36,7 +36,7 @@ func (s *Session) Waiting(now time.Duration) string {
 	case len(s.ranks.served) == 0:
 		return fmt.Sprintf("waiting for a rank to serve: all ranks are with other workers; ranks=%d is the limit, and a new job may have more", s.plan.Ranks)
 	}
-	if text := s.nodes.neighbourWait(now); text != "" {
+	if text, waits := s.nodes.neighbourWait(now); waits {
 		return text
 	}
 	for k, at := range s.heard {
@@ -135,7 +135,11 @@ func (s *Session) handleWaiting(m *wire.Message) {
 		}
 	}
 	if len(others) > 0 {
-		s.joining.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), s.nameRanks(others)))
+		open := fmt.Sprint("step ", s.updateCount(m.Step))
+		if s.plan.Network != nil {
+			open = fmt.Sprint("the commit of round ", s.updateCount(m.Step+1))
+		}
+		s.joining.setWaitText(open + " waits for " + s.nameRanks(others))
 	}
 }
 
@@ -150,7 +154,11 @@ func (c *core) nameRanks(ranks []int) string {
 		if member, ok := c.led.Member(rank); ok {
 			who = member.Worker
 		}
-		names = append(names, fmt.Sprintf("%s (%s)", c.led.Round.Who(rank), who))
+		name := c.led.Round.Who(rank)
+		if c.plan.Network != nil {
+			name = fmt.Sprint("node ", rank)
+		}
+		names = append(names, fmt.Sprintf("%s (%s)", name, who))
 	}
 	text := strings.Join(names, ", ")
 	if len(ranks) > namedRanks {

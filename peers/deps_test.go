@@ -6,4 +6,6 @@ import (
 	"tributary/internal/deptest"
 )
 
-func TestDeps(t *testing.T) { deptest.Timeless(t, "exchange.go", "network.go", "step.go", "wait.go") }
+func TestDeps(t *testing.T) {
+	deptest.Timeless(t, "endpoint.go", "exchange.go", "large.go", "large_fetch.go", "large_send.go", "network.go", "packing.go", "step.go", "wait.go")
+}

@@ -77,8 +77,10 @@ func TestAccess(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := serveOne(nil)
 		s.say(`CONNECT {"job":"j","worker":"a","access":%q}`, s.Admit("j", "a"))
-		allowed := []string{"SUB tb.j.worker.a 1", "SUB tb.j.params 2", "PUB tb.j.shard.0.a 0\r\n", "PUB tb.j.shard.7.a 0\r\n"}
-		denied := []string{"SUB tb.j.worker.b 3", "SUB tb.other.params 4", "SUB tb.j.* 5", "SUB > 6", "PUB tb.j.shard.0.b 0\r\n", "PUB tb.other.shard.0.a 0\r\n", "PUB tb.j.coord.a 0\r\n"}
+		allowed := []string{"SUB tb.j.worker.a 1", "SUB tb.j.params 2", "PUB tb.j.shard.0.a 0\r\n", "PUB tb.j.shard.7.a 0\r\n",
+			"SUB tb.j.peer.a.* 7", "PUB tb.j.peer.b.a 0\r\n"}
+		denied := []string{"SUB tb.j.worker.b 3", "SUB tb.other.params 4", "SUB tb.j.* 5", "SUB > 6", "PUB tb.j.shard.0.b 0\r\n", "PUB tb.other.shard.0.a 0\r\n", "PUB tb.j.coord.a 0\r\n",
+			"SUB tb.j.peer.b.* 8", "SUB tb.j.peer.*.* 9", "SUB tb.other.peer.a.* 10", "PUB tb.j.peer.a.b 0\r\n", "PUB tb.other.peer.b.a 0\r\n"}
 		for _, line := range allowed {
 			s.say("%s", line)
 		}

@@ -42,7 +42,7 @@ var viewCases = []struct {
 	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},
 	{[]Kind{Beat}, Registration{Ready: true, Number: 4}, always(RegistrationOf), Header{Count: 1, Rank: 5}},
 	{[]Kind{Beat}, Registration{Number: -1}, always(RegistrationOf), Header{}},
-	{[]Kind{Beat}, NodeWait{Round: 2, Node: 3, Neighbour: 4, Waited: 5, Dropped: 6}, always(NodeWaitOf), Header{Step: 2, Rank: 3, To: 4, Nanos: 5, Count: 6}},
+	{[]Kind{Beat}, NodeWait{Round: 2, Node: 3, Neighbour: 4, Waited: 5, Dropped: 6, Completed: 7}, always(NodeWaitOf), Header{Step: 2, Rank: 3, To: 4, Nanos: 5, Count: 6, At: 7}},
 	{[]Kind{Report}, Progress{Lo: 2, Hi: 3, FirstLoss: 4, Losses: 5, TablesFull: true, HaltAt: 6, Disk: "full", RetryIn: time.Second, Trains: true}, always(ProgressOf),
 		Header{Lo: 2, Hi: 3, At: 4, Count: 5, Free: 7, Text: "full", RetryMillis: 1000, Resumes: 1}},
 	{[]Kind{Report}, Progress{TablesFull: true}, always(ProgressOf), Header{Free: 1}},

@@ -256,12 +256,12 @@ var about = []Field{
 	{Path: "encoding.pull", Range: "f32, bf16, f16; with fragments f32, int8, int4", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
 	{Path: "encoding.keep", Range: "0 to 1; 0: 0.01", Meaning: "topk: share of the gradient's elements that is sent, at least one per chunk."},
 
-	{Path: "checkpoint.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Checkpoint interval. Steps wait for the disk only if a server lacks the memory to buffer a checkpoint. In an asynchronous job ranks wait there for each other."},
+	{Path: "checkpoint.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Checkpoint interval. Steps wait for the disk only if a server lacks the memory to buffer a checkpoint. In an asynchronous job ranks wait there for each other. For large nodes, the default on a cluster is about 50 rounds."},
 	{Path: "checkpoint.keep", Range: "1 to 1000", Meaning: "Number of checkpoints kept."},
 	{Path: "checkpoint.after", Range: "duration, at least 1s; 0s: never", Meaning: "Training time without a regular checkpoint after which the job takes one. Only an asynchronous job pauses for it. New jobs of run --machines get 5m unless the script sets checkpoint.every. Not with topk, sign, diloco, rounds or a search."},
 	{Path: "checkpoint.extra", Range: "true, false", Meaning: "Takes a further checkpoint after 20 times the duration of the last, and at least 30s, while the disks have room for two more. Only the newest stays, and it counts neither in checkpoint.keep nor for checkpoint.after. New jobs of run --machines get it unless the script sets a field of checkpoint. Not with topk, sign, diloco, rounds, a search or staleness -1."},
 
-	{Path: "eval.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Evaluation interval of built-in models, on the test part of the data, by the worker of rank 0."},
+	{Path: "eval.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Evaluation interval of built-in models, on the test part of the data, by the worker of rank 0. For large nodes, the default on a cluster is about 50 rounds."},
 	{Path: "eval.curvature", Range: "true, false", Meaning: "Also measures the curvature of the training loss at each evaluation: the metrics largest_eigenvalue of the Hessian and gradient_norm. Gradient descent is unstable at rates above 2/largest_eigenvalue."},
 
 	{Path: "timeouts.worker", Range: "duration, at least 6 × timeouts.retry", Meaning: "Silence after which a worker counts as lost. Workers send a heartbeat every 3 × timeouts.retry."},

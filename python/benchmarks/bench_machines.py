@@ -63,6 +63,7 @@ def never_clipped(setting: Setting, spares: int = 0) -> Row:
 COMPUTING = Setting(4, 1, computes=True)
 LARGE = Setting(4, 1, mbit=0, parameters=64 * 10**6)
 ADAMW = {"rule": "adamw"}
+ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 ROWS = {
     "4x4": Row(Setting(4, 4)),
     "4x4+4": Row(Setting(4, 4), spares=4),
@@ -76,6 +77,8 @@ ROWS = {
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
     "away": Row(Setting(4, 4), loses_machine=True),
+    # Any 50 rounds include one commit and one checkpoint.
+    "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
     "calm:default": Row(Setting(4, 1), options=ADAMW, steps=60),
     "calm:5m": Row(Setting(4, 1), options={**ADAMW, "settings": spot.SETTINGS["5m"]}, steps=60),
     "cost:tls": Row(LARGE, options=ADAMW),

@@ -93,9 +93,28 @@ def only_communicate(folder: Path, parameters: int, options: dict) -> None:
                 session.push(rank, {"w": gradient})
 
 
+def train_nodes(folder: Path, parameters: int, options: dict) -> None:
+    """Runs nodes that only change a few values. A round counts as a step."""
+    initial = numpy.random.default_rng(0).random(parameters, numpy.float32)
+
+    class Node:
+        def __init__(self, number: int) -> None:
+            self.number = number
+
+        def fit(self, arrays: list, config: dict) -> tuple[list, int, dict]:
+            if self.number == 0:
+                begin_step(folder)
+            arrays[0][::1024] += 1 + self.number  # An unchanged state would not be sent.
+            return arrays, 1, {}
+
+    tributary.run_nodes(Node, initial_parameters=[initial], **options)
+
+
 if __name__ == "__main__":
     parameters, backward, options = json.loads(sys.argv[1])
-    if backward:
+    if "decentralized" in options:
+        train_nodes(Path.cwd(), parameters, options)
+    elif backward:
         train_with_overlap(Path.cwd(), parameters, backward, options)
     else:
         only_communicate(Path.cwd(), parameters, options)

@@ -167,13 +167,6 @@ class OnCluster(InFolder):
             self.assertEqual(bits(self.run_nodes("twice", decentralized=longer)), bits(tributary.simulate(numpy_node, decentralized=longer).arrays))
         self.assertIn("continues it in round 41", "".join(said))
 
-    def test_limits(self):
-        for rule, most in ("atc", 262144), ("gradient_tracking", 87381):
-            with self.assertRaisesRegex(tributary.Invalid, f"^model: .*at most {most} parameters"):
-                self.run_nodes("large", initial_parameters=[np.zeros(most + 1)], decentralized={"rule": rule})
-        with self.assertRaisesRegex(tributary.Invalid, r"^node 0 in round 1: client_state\(\) .* buffer"), warnings():
-            self.run_nodes("state", Personal)
-
     def test_other_workers_are_sent_to_run_nodes(self):
         nats, model = self.cluster.nats, torch.nn.Linear(1, 1)
         for options in {"decentralized": RING}, {"settings": {"decentralized": RING}}:

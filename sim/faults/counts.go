@@ -55,6 +55,8 @@ type Counts struct {
 	WentBack       uint64 `json:"went_back"`     // times that the store was replaced by an older backup
 	Unheard        uint64 `json:"unheard"`       // messages with decisions that were lost
 	Detours        uint64 `json:"detours"`       // tensors sent through the broker for lack of a direct connection
+	LostRelayed    uint64 `json:"lost_relayed"`  // messages of large nodes whose recipient did not reach their relay
+	LateMoves      uint64 `json:"late_moves"`    // workers that were ended while large nodes pushed
 	OldJobs        uint64 `json:"old_jobs"`      // jobs that started with a history of 100,000 decisions
 	StaleWorkers   uint64 `json:"stale_workers"` // workers of a deleted job with the same name
 	Views          uint64 `json:"views"`

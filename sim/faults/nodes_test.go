@@ -26,6 +26,7 @@ func quietRing() Plan {
 	p := NewPlan(Nodes).withoutFaults()
 	p.Ranks, p.Workers, p.Steps, p.Stride, p.OnLoss = 4, 4, 3, 3, "reassign"
 	p.Nodes.Nodes, p.Nodes.Topology = 4, "ring"
+	p.Piece = 0
 	return p
 }
 
@@ -58,28 +59,29 @@ func TestNodesSendOnce(t *testing.T) {
 	}
 }
 
+func workerOf(w *world, node int) *worker {
+	m, _ := w.auth.led.Member(node)
+	for _, n := range w.workers {
+		if n.name == m.Worker {
+			return n.procs[0]
+		}
+	}
+	return nil
+}
+
 // TestNodeThatPushedIsRecomputed kills the worker of node 0 after it has pushed, together with the worker of its
 // neighbour, which has not. The neighbour's successor needs the messages that only the two had.
 func TestNodeThatPushedIsRecomputed(t *testing.T) {
-	worker := func(w *world, node int) *worker {
-		m, _ := w.auth.led.Member(node)
-		for _, n := range w.workers {
-			if n.name == m.Worker {
-				return n.procs[0]
-			}
-		}
-		return nil
-	}
 	paused, killed := false, false
 	w := watched(t, quietRing(), func(w *world, _ string, h *wire.Header) {
 		switch {
 		case !paused && h.Kind == wire.Peer && h.Rank == 1 && h.Step == 6: // Its last message of step 1 still leaves.
 			paused = true
-			worker(w, 1).pause(time.Second)
+			workerOf(w, 1).pause(time.Second)
 		case !killed && h.Kind == wire.Staged && h.Rank == 0 && h.Step == 1:
 			killed = true
-			w.after(100*time.Millisecond, worker(w, 0).crash)
-			w.after(100*time.Millisecond, worker(w, 1).crash)
+			w.after(100*time.Millisecond, workerOf(w, 0).crash)
+			w.after(100*time.Millisecond, workerOf(w, 1).crash)
 		}
 	})
 	if w.counts.WorkerCrashes != 2 || w.counts.Timelines != 1 {

@@ -75,6 +75,8 @@ func describe(h *wire.Header) string {
 		add("chunk %d version %d", h.Chunk, int64(h.Step)) // −1 means the latest version.
 	case wire.AskPush, wire.Arrived, wire.Where, wire.Here, wire.Staged, wire.State, wire.AskState, wire.OfferState:
 		add("rank %d step %d", h.Rank, h.Step)
+	case wire.Peer, wire.AskPeer, wire.SentPeer:
+		add("node %d round %d from %d, probe %d, relay %d", h.Rank, h.Step, h.At, h.Seq, h.Shard)
 	case wire.AskStatePiece, wire.StatePiece:
 		add("rank %d step %d part %d from %d, probe %d", h.Rank, h.Step, h.Chunk, h.At, h.Seq)
 	case wire.Partial, wire.AskPartial, wire.SentPartial:

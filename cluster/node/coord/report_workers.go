@@ -45,6 +45,9 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	if len(x.missing) >= invited && wait < max(longStep, longStepTimes*x.took) {
 		return nil // all workers are still computing
 	}
+	if rp.nodesAdvance(names, now) {
+		return nil
+	}
 	done := rp.cfg.Progress(x.lo)
 	open := fmt.Sprint("Step ", done) // Steps count from 0, as in scripts, and rounds from 1.
 	if rp.rounds.members.Draws() || rp.cfg.Stride > 0 {
@@ -60,6 +63,23 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	}
 	rp.addRestartHint(w, names)
 	return w
+}
+
+// nodesAdvance reports whether the named workers all still compute the rounds of large nodes, whose steps are long.
+func (rp *reporter) nodesAdvance(names []string, now time.Duration) bool {
+	stands := func(name string) bool {
+		w := rp.workers.byName[name]
+		return w == nil || !w.alive || w.nodes.advanced == 0 || now-w.nodes.advanced > longStep
+	}
+	return rp.cfg.Anew && len(names) > 0 && !slices.ContainsFunc(names, stands)
+}
+
+// completedRound returns the latest round that w's nodes have completed and not committed, or 0.
+func (rp *reporter) completedRound(w *worker) uint64 {
+	if !w.alive || w.nodes.timeline != rp.led.Timeline || w.nodes.Completed <= rp.cfg.Progress(rp.led.Next) {
+		return 0
+	}
+	return w.nodes.Completed
 }
 
 // reportNeighbourAfter is how long a node must have waited for a message before the status names the neighbour.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tributary/job"
+	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
 )
@@ -69,10 +70,14 @@ func (m Machines) Variable() string {
 
 // newRecord returns the record of a new job that a script has described.
 func (m Machines) newRecord(described *job.Spec, q *request, warn func(string)) *job.Record {
-	if m.Count == 0 || described.IsFederated() {
-		return job.NewRecord(described, nil)
+	plain := job.NewRecord(described, nil)
+	rec := plain
+	if m.Count > 0 && !described.IsFederated() {
+		rec = job.NewRecord(m.withDefaults(*described, q, warn), nil)
 	}
-	rec := job.NewRecord(m.withDefaults(*described, q, warn), nil)
+	if rec = plan.WithNodeIntervals(rec, q.namesField); rec == plain {
+		return rec
+	}
 	// The defaults count like changes by a command, so a script that does not name them never differs from its job.
 	own := *described
 	own.Model = job.Model{}
@@ -150,6 +155,9 @@ func (q *request) names(path ...string) bool {
 	}
 	return value != nil
 }
+
+// namesField is like [request.names] for a path with dots.
+func (q *request) namesField(field string) bool { return q.names(strings.Split(field, ".")...) }
 
 // namesCheckpoints reports whether the script has said when the job takes checkpoints.
 func (q *request) namesCheckpoints() bool {

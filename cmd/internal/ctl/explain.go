@@ -36,7 +36,7 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 		}
 		rec, err := worker.NewRecord(spec)
 		if err == nil {
-			err = c.explain(rec, nil)
+			err = c.explain(plan.WithNodeIntervals(rec, file.Combined.Given), nil)
 		}
 		if err != nil || !spec.IsFederated() {
 			return file.ExplainMissingFile(err)

@@ -76,11 +76,23 @@ func statusJSON(s watch.Status) StatusJSON {
 	return old
 }
 
+// statusWords are a job's words for a step and for a rank.
+type statusWords struct{ step, rank string }
+
+// wordsOf returns the words for a job. rec is nil if the job is unknown.
+func wordsOf(rec *job.Record) statusWords {
+	if rec != nil && rec.Spec.IsDecentralized() {
+		return statusWords{"round", "node"}
+	}
+	return statusWords{"step", "rank"}
+}
+
 // print writes the status as a table: the progress, what the job waits for, the checkpoint and the processes.
 func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	words := wordsOf(rec)
 	if s.State == watch.Unknown {
-		fmt.Fprintf(w, "job\t%s: unknown, %d steps in all\n", s.Job, s.Steps)
+		fmt.Fprintf(w, "job\t%s: unknown, %d %ss in all\n", s.Job, s.Steps, words.step)
 		c.verdict(w, s, rec)
 		return w.Flush()
 	}
@@ -88,9 +100,9 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	if s.Age >= 2 && !s.Ended() {
 		age = fmt.Sprintf(", as of %s ago", watch.Span(s.Age))
 	}
-	fmt.Fprintf(w, "job\t%s: %s, step %d of %d%s\n", s.Job, s.State, s.Step, s.Steps, age)
+	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d%s\n", s.Job, s.State, words.step, s.Step, s.Steps, age)
 	loss, evaluation := follow.FormatMeasures(s)
-	fmt.Fprintf(w, "progress\t%s, %s, %.1f steps/s, %.1f MB/s\n", loss, evaluation, s.StepsPerSec, s.MBPerSec)
+	fmt.Fprintf(w, "progress\t%s, %s, %.1f %ss/s, %.1f MB/s\n", loss, evaluation, s.StepsPerSec, words.step, s.MBPerSec)
 	if s.Privacy != nil {
 		fmt.Fprintf(w, "privacy\t%v; the budget is %v\n", s.Privacy, rec.Spec.Privacy.Epsilon)
 	}
@@ -107,7 +119,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 		fmt.Fprintf(w, "reason\t%s\n", s.Reason)
 	}
 	c.verdict(w, s, rec)
-	printRecovery(w, s)
+	printRecovery(w, s, words)
 	printBackups(w, s)
 	fmt.Fprintf(w, "coordinator\t%s; metrics in %s\n", cmp.Or(s.Coordinator, rec.Coordinator), s.Dir)
 	if c.Verbose {
@@ -119,7 +131,10 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 		workers = nil
 	}
 	for _, x := range workers {
-		fmt.Fprintf(w, "worker %s\t%s, ranks [%s]", x.Name, workerState(s, x), rankRuns(x.Ranks))
+		fmt.Fprintf(w, "worker %s\t%s, %ss [%s]", x.Name, workerState(s, x), words.rank, rankRuns(x.Ranks))
+		if x.Round > 0 {
+			fmt.Fprintf(w, ", after round %d", x.Round)
+		}
 		if c.Verbose {
 			fmt.Fprintf(w, ", process %d", x.Incarnation)
 		}
@@ -149,14 +164,15 @@ func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 		return json.NewEncoder(cli.Out).Encode(out)
 	}
 	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
-	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, s.State, s.Step, s.Steps)
+	words := wordsOf(history.Record)
+	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d\n", s.Job, s.State, words.step, s.Step, s.Steps)
 	if s.Loss != 0 {
 		fmt.Fprintf(w, "progress\tloss %.4f\n", s.Loss)
 	}
 	if s.State != watch.Finished {
 		fmt.Fprintf(w, "reason\t%s\n\tThe command that started the run resumes it.\n", s.Reason)
 	}
-	printRecovery(w, &s)
+	printRecovery(w, &s, words)
 	printChoices(w, run, history)
 	fmt.Fprintf(w, "metrics\tin %s\n", s.Dir)
 	return w.Flush()
@@ -171,14 +187,14 @@ func ageOf(recorded time.Time) string {
 }
 
 // printRecovery writes the rows on the latest checkpoint, and on what failures and upgrades have done to the job.
-func printRecovery(w io.Writer, s *watch.Status) {
+func printRecovery(w io.Writer, s *watch.Status, words statusWords) {
 	switch {
 	case s.CheckpointLead > 0:
 		fmt.Fprintf(w, "checkpoint\tat step %d, with the fastest rank at step %d%s\n", s.Checkpoint, s.Checkpoint+s.CheckpointLead, ageOf(s.CheckpointTime))
 	case s.Checkpoint == 0:
 		fmt.Fprintln(w, "checkpoint\tnone yet")
 	default:
-		fmt.Fprintf(w, "checkpoint\tat step %d%s\n", s.Checkpoint, ageOf(s.CheckpointTime))
+		fmt.Fprintf(w, "checkpoint\tat %s %d%s\n", words.step, s.Checkpoint, ageOf(s.CheckpointTime))
 	}
 	if s.NoExtra != "" {
 		fmt.Fprintf(w, "\textra checkpoints are suspended: %s\n", s.NoExtra)
@@ -196,7 +212,7 @@ func printRecovery(w io.Writer, s *watch.Status) {
 		fmt.Fprintf(w, "skipped\t%s\n", protocol.SkippedWarning(s.Skipped))
 	}
 	if s.ShardMoves > 0 {
-		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of ranks between workers\n", s.ShardMoves, s.RankMoves)
+		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of %ss between workers\n", s.ShardMoves, s.RankMoves, words.rank)
 	}
 	if s.NumericsFrom > 0 {
 		fmt.Fprintf(w, "numerics\tversion %d since step %d; the result is not bitwise identical to a run with one version\n", s.Numerics, s.NumericsFrom)

@@ -45,6 +45,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return c.ExplainMissingFile(err)
 	}
+	rec = plan.WithNodeIntervals(rec, c.Combined.Given)
 	for _, text := range jobfile.SearchWarnings(spec) {
 		fmt.Fprintln(besides(c.Out), "warning:", text)
 	}

@@ -134,6 +134,10 @@ func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Resume == "" && c.Combined != nil {
+		rec = plan.WithNodeIntervals(rec, c.Combined.Given)
+		spec.Checkpoint.Every, spec.Eval.Every = rec.Spec.Checkpoint.Every, rec.Spec.Eval.Every // The run's folder stores spec.
+	}
 	pipe, err := plan.Compile(rec)
 	if err != nil {
 		return nil, jobflags.PrefixError("job", err)
@@ -237,6 +241,9 @@ func (u *Runner) announce() {
 	}
 	if text := u.pipe.Rule.Spec().Warning(u.pipe.Layout); text != "" {
 		u.show.Printf("warning: %s", text)
+	}
+	if u.pipe.Network != nil && u.pipe.Warning != "" {
+		u.show.Printf("warning: %s", u.pipe.Warning)
 	}
 	for _, text := range append(u.task.Warnings(), jobfile.SearchWarnings(s)...) {
 		u.show.Printf("warning: %s", text)

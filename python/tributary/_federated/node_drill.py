@@ -1,5 +1,6 @@
 """`tributary run --drill` for `run_nodes`: it tests that a node trains the same in a restarted process."""
 
+import base64
 import contextlib
 import json
 import logging
@@ -45,17 +46,18 @@ class NodeDrill:
         first = self._folder.read(file)
         if self._folder.claim(f"{prefix}.killed-{self._folder.index}"):
             if not first:
-                self._folder.write(file, json.dumps(update.tolist()))
+                self._folder.write(file, base64.b64encode(update.tobytes()).decode())
             self._folder.announce_kill()
             os.kill(os.getpid(), signal.SIGKILL)
         if not first:  # The killed process had further nodes, and did not reach this one.
             return
         where = f"job {self._job!r}: drill in round {number}: a restarted process trains node {node}"
-        if np.linalg.norm(update - json.loads(first)) > _tolerance() * np.linalg.norm(update):
+        earlier = np.frombuffer(base64.b64decode(first), np.float32)
+        if np.linalg.norm(update - earlier) > _tolerance() * np.linalg.norm(update):
             self._folder.write(
                 "differs",
                 f"{where} differently, so a restart changes the result: "
-                'draw batches inside fit from config["seed"], and keep state in a buffer of the model',
+                'draw batches inside fit from config["seed"], and keep state in tributary.client_state()',
             )
             raise SystemExit(1)
         if self._folder.claim(f"{prefix}.same"):

@@ -1,0 +1,144 @@
+"""Notices that a node's optimizer loses its state between rounds, or shares it with other nodes."""
+
+import contextlib
+import dataclasses
+import functools
+import logging
+import sys
+import weakref
+from typing import Any, Callable, Iterator
+
+log = logging.getLogger("tributary")
+
+ROUNDS = 5  # A process watches the first rounds that it sees.
+ADVICE = "keep each node's optimizer.state_dict() in tributary.client_state(), and load it in fit"
+
+Hook = Callable[[Any], None]
+Versions = list[tuple[weakref.ref, int]]  # tensors, each with the count of its changes in place
+
+
+@dataclasses.dataclass
+class _Use:
+    """What one call of `fit` does with an optimizer."""
+
+    optimizer: Any
+    began_empty: bool
+    inherited: bool  # It began with the state that another node had left.
+    steps: int = 0
+    depth: int = 0  # A subclass's step may call that of its base class.
+
+
+class OptimizerWatch:
+    """Watches the steps of torch's optimizers during the calls of nodes, and warns once. It changes no result."""
+
+    def __init__(self) -> None:
+        self._rounds: set[int] = set()
+        self._empty_rounds: set[int] = set()  # those after the first in which a new optimizer took a single step
+        self._left: weakref.WeakKeyDictionary[Any, tuple[int, Versions]] = weakref.WeakKeyDictionary()  # with the node
+        self._warned = False
+
+    def __reduce__(self) -> tuple:
+        return OptimizerWatch, ()  # Another process has other optimizers.
+
+    @contextlib.contextmanager
+    def watching(self, node: int, number: int) -> Iterator[None]:
+        """Surrounds the call of a node's `fit` in the round with the given number."""
+        torch = sys.modules.get("torch")
+        if len(self._rounds) < ROUNDS:
+            self._rounds.add(number)
+        if torch is None or self._warned or number not in self._rounds:
+            yield
+            return
+        uses: dict[int, _Use] = {}
+
+        def before(optimizer: Any) -> None:
+            if id(optimizer) not in uses:
+                uses[id(optimizer)] = _Use(optimizer, not _state_tensors(optimizer), self._inherits(optimizer, node))
+            use = uses[id(optimizer)]
+            use.steps += use.depth == 0
+            use.depth += 1
+
+        def after(optimizer: Any) -> None:
+            uses[id(optimizer)].depth -= 1
+
+        with _around_steps(torch, before, after):
+            yield
+        for use in uses.values():
+            self._judge(use, node, number)
+        uses.clear()
+
+    def _inherits(self, optimizer: Any, node: int) -> bool:
+        """Reports whether the optimizer's state is untouched since the call of another node."""
+        last, versions = self._left.get(optimizer, (node, []))
+        tensors = _state_tensors(optimizer)
+        same = [t is ref() and t._version == version for t, (ref, version) in zip(tensors, versions)]
+        return last != node and bool(same) and all(same)
+
+    def _judge(self, use: _Use, node: int, number: int) -> None:
+        tensors = _state_tensors(use.optimizer)
+        self._left[use.optimizer] = node, [(weakref.ref(t), t._version) for t in tensors]
+        if use.inherited:
+            self._warn(use, "serves several nodes, so they share its state, such as momentum")
+        elif tensors and use.began_empty and use.steps == 1 and number > 1:
+            self._empty_rounds.add(number)
+            if len(self._empty_rounds) > 1:  # An optimizer may join the training in a later round.
+                self._warn(
+                    use, "starts empty and takes one step in each round, so its state, such as momentum, is lost"
+                )
+
+    def _warn(self, use: _Use, problem: str) -> None:
+        if not self._warned:
+            log.warning("the optimizer %s %s: %s", type(use.optimizer).__name__, problem, ADVICE)
+        self._warned = True
+
+
+def _state_tensors(optimizer: Any) -> list[Any]:
+    """Returns the tensors that earlier steps have left. Adagrad has tensors before its first step, which do not count."""
+    is_tensor = sys.modules["torch"].is_tensor
+    entries = [entry for entry in getattr(optimizer, "state", {}).values() if isinstance(entry, dict)]
+    if entries and float(entries[0].get("step", 1)) == 0:
+        return []
+    return [x for entry in entries for x in entry.values() if is_tensor(x) and not x.is_inference()]
+
+
+@contextlib.contextmanager
+def _around_steps(torch: Any, before: Hook, after: Hook) -> Iterator[None]:
+    """Calls the two functions with each optimizer that takes a step within the block."""
+    module = sys.modules["torch.optim.optimizer"]
+    with contextlib.ExitStack() as stack:
+        if hasattr(module, "register_optimizer_step_pre_hook"):
+            stack.enter_context(module.register_optimizer_step_pre_hook(lambda optimizer, *_: before(optimizer)))
+            stack.enter_context(module.register_optimizer_step_post_hook(lambda optimizer, *_: after(optimizer)))
+        else:  # torch 1 has no hooks.
+            for cls in set(_subclasses(torch.optim.Optimizer)):
+                if "step" in vars(cls):
+                    stack.enter_context(_wrapped_step(cls, before, after))
+        yield
+
+
+def _subclasses(cls: type) -> Iterator[type]:
+    for subclass in cls.__subclasses__():
+        yield subclass
+        yield from _subclasses(subclass)
+
+
+@contextlib.contextmanager
+def _wrapped_step(cls: Any, before: Hook, after: Hook) -> Iterator[None]:
+    original = cls.step
+    active = True  # A scheduler that is made within the block keeps the wrapper.
+
+    @functools.wraps(original)
+    def step(self: Any, *args: Any, **kwargs: Any) -> Any:
+        if not active:
+            return original(self, *args, **kwargs)
+        before(self)
+        result = original(self, *args, **kwargs)
+        after(self)
+        return result
+
+    cls.step = step
+    try:
+        yield
+    finally:
+        active = False
+        cls.step = original
