@@ -190,6 +190,25 @@ def federated_clients(device):
     return [x for array in result.arrays for x in array.flatten().tolist()]
 
 
+def clients_in_processes(device, processes):
+    """Returns the model of clients whose data are slices of one tensor on the device."""
+    x, y = X.to(device), Y.to(device)
+    parts = [(x[number::4], y[number::4]) for number in range(4)]
+    kind = torch.device(device).type  # A process sees one GPU.
+
+    def client(number):
+        def fit(model, config):
+            assert parts[number][0].device.type == kind
+            train(model.to(kind), adam(model), [parts[number]])
+            return {"examples": 16}
+
+        return tributary.TorchClient(network("cpu"), fit)
+
+    with tempfile.TemporaryDirectory() as folder:
+        result = tributary.simulate(client, dir=folder, processes=processes, federated={"clients": 4, "rounds": 3})
+    return [x for array in result.arrays for x in array.flatten().tolist()]
+
+
 def draws_of_closures(device, **connection):
     """Returns how many different numbers the calls of a closure draw on the device, for two steps of SAM and of ZerothOrder."""
     def loss():

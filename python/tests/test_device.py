@@ -6,6 +6,7 @@ of gpus.py, on which torch turns autocast and the scaler off.
 
 import contextlib
 import gc
+import importlib.util
 import os
 import platform
 import statistics
@@ -19,13 +20,18 @@ import torch
 
 import device_cases as cases
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
 from gpus import GPUs
 from tributary._federated.client_calls import SecretSeed
 
 TOLERANCE = 1e-3  # Training moves the weights by about 0.1.
 HALF_TOLERANCE = 2e-2
 IS_RECENT = hasattr(torch.amp, "GradScaler")
+
+
+def long_as_module(test):
+    """Marks a long test, which `make test-device` runs nevertheless."""
+    return test if __name__ == "__main__" else long(test)
 
 
 @contextlib.contextmanager
@@ -62,6 +68,15 @@ class Device(unittest.TestCase):
                 gap = float((torch.tensor(got) - want).abs().max())
                 print(f"{name.replace('_', ' ')}: {gap:.1e} from the CPU", flush=True)
                 self.assertLess(gap, HALF_TOLERANCE if "half" in name else TOLERANCE)
+
+    @long_as_module
+    @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "NOT RUN: processes= needs cloudpickle")
+    def test_clients_in_two_processes(self):
+        want = torch.tensor(cases.clients_in_processes("cpu", None))
+        got = torch.tensor(cases.clients_in_processes(self.real or "cpu", 2))  # Other processes lack the simulated GPU.
+        gap = float((got - want).abs().max())
+        print(f"clients in two processes: {gap:.1e} from the CPU", flush=True)
+        self.assertLess(gap, TOLERANCE)
 
     def test_a_finished_job_frees_its_model_without_a_collection(self):
         def run(device):

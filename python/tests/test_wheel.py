@@ -103,7 +103,8 @@ class Wheel(unittest.TestCase):
         run("pip install ../tributary_ps-*.tar.gz")
         self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
-        extras = 'torch>=1.13; extra == "torch"', 'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"'
+        extras = ('torch>=1.13; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
+                  'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"')
         self.assertEqual(requires.strip(), str(["numpy", *extras]))
 
     @long
