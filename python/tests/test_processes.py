@@ -125,10 +125,13 @@ class Copies(Scripts):
                     assert drawn[0] == np.random.RandomState(config["seed"]).rand()
                     return [parameters[0] + [*drawn, sum(self.split)]], 1, {}
 
-            digests = {tributary.simulate(Drawing, federated=SMALL, processes=1).digest}
+            want = tributary.simulate(Drawing, federated=SMALL, processes=1)
             np.random.seed(1)
-            digests.add(tributary.simulate(Drawing, federated=SMALL, processes=2).digest)
-            test.assertEqual((len(digests), said, rand()), (1, [], np.random.RandomState(1).rand(2)[1]))
+            got = tributary.simulate(Drawing, federated=SMALL, processes=2, evaluate=lambda *_: {"drawn": rand()})
+            test.assertEqual((got.digest, said), (want.digest, []))
+            drawn = np.random.RandomState(1).rand(4).tolist()  # The first client has drawn one number.
+            test.assertEqual([x["measures"][0]["value"] for x in got.rounds], drawn[1:])
+            test.assertEqual(rand(), drawn[1])
         """)
 
     def test_variables_of_own_modules_travel_and_those_of_libraries_do_not(self):

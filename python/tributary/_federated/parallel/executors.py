@@ -7,7 +7,6 @@ import io
 import logging
 import mmap
 import os
-import queue
 import socket
 import threading
 import uuid
@@ -16,6 +15,7 @@ from typing import Any, Callable, Optional
 import numpy as np
 
 from ...errors import Invalid
+from .. import random_states
 from ..clients import Clients
 from ..lanes import Lane
 from ..state_files import OLD_WORKER, CallState
@@ -77,8 +77,8 @@ class Tasks:
         self._lane_of = lane_of
         self._run = uuid.uuid4().hex
         self._pending: dict[concurrent.futures.Future, Task] = {}
-        self._done: "queue.SimpleQueue[concurrent.futures.Future]" = queue.SimpleQueue()
-        self._bell, self._ringer = socket.socketpair()  # It has one byte for each entry of _done.
+        self._bell, self._ringer = socket.socketpair()  # A future that is done makes the bell readable.
+        self._ringer.setblocking(False)
         _here.own[self._run] = (clients, copy.classes)
 
     def start(self, call: dict) -> None:
@@ -97,28 +97,23 @@ class Tasks:
         return [self._bell]
 
     def finished(self, ready: list[Any]) -> list[tuple[dict, outcomes.Outcome]]:
-        """Returns a call that has ended, if any. Its parameters and its state are then where the Go worker expects."""
+        """Returns the calls that have ended, whose parameters and states are then where the Go worker expects them."""
         if self._bell not in ready:
             return []
-        self._bell.recv(1)
-        future = self._done.get()
-        task = self._pending.pop(future)
-        try:
-            reply = future.result()
-        except Exception:
-            log.error("the executor has failed to run %s", self._clients.where(task.call))
-            raise
-        if reply is None:
-            self._submit(dataclasses.replace(task, snapshot=self._snapshot_bytes))
-            return []
-        lane = self._lane_of(task.call)
-        if reply.trained is not None:
-            lane.trained[:] = reply.trained
-        if reply.mean is not None and lane.mean is not None:
-            lane.mean[:] = reply.mean
-        if reply.state is not None:
-            self._state(task.call).write_bytes(reply.state)
-        return [(task.call, outcomes.loads(reply.outcome, self._snapshot.classes))]
+        self._bell.recv(1 << 16)
+        ended = []
+        for future in [future for future in self._pending if future.done()]:
+            task = self._pending.pop(future)
+            try:
+                reply = future.result()
+            except Exception:
+                log.error("the executor has failed to run %s", self._clients.where(task.call))
+                raise
+            if reply is None:
+                self._submit(dataclasses.replace(task, snapshot=self._snapshot_bytes))
+            else:
+                ended.append((task.call, self._unpack(task.call, reply)))
+        return ended
 
     def close(self, finished: bool) -> None:
         """Cancels the tasks. One that is running cannot change the run, because only the script writes files."""
@@ -127,6 +122,16 @@ class Tasks:
             future.cancel()
         self._bell.close()
         self._ringer.close()
+
+    def _unpack(self, call: dict, reply: Reply) -> outcomes.Outcome:
+        lane = self._lane_of(call)
+        if reply.trained is not None:
+            lane.trained[:] = reply.trained
+        if reply.mean is not None and lane.mean is not None:
+            lane.mean[:] = reply.mean
+        if reply.state is not None:
+            self._state(call).write_bytes(reply.state)
+        return outcomes.loads(reply.outcome, self._snapshot.classes)
 
     def _state(self, call: dict) -> CallState:
         return CallState(call["state"], self._clients.where(call), OLD_WORKER)
@@ -139,11 +144,10 @@ class Tasks:
                 "want a concurrent.futures.Future; for Dask, pass client.get_executor()"
             )
         self._pending[future] = task
-        future.add_done_callback(self._note_done)
+        future.add_done_callback(self._ring)
 
-    def _note_done(self, future: concurrent.futures.Future) -> None:
-        self._done.put(future)
-        with contextlib.suppress(OSError):  # The run has ended.
+    def _ring(self, future: concurrent.futures.Future) -> None:
+        with contextlib.suppress(OSError):  # The run has ended, or the bell has rung often enough.
             self._ringer.send(b".")
 
 
@@ -167,7 +171,8 @@ def call_client(task: Task) -> Optional[Reply]:
     recorder = outcomes.Recorder()
     with _here.lock:
         if own := _here.own.get(task.run):
-            return _answer(task, *own, recorder)
+            with random_states.restored():  # What a hook draws must not depend on the order of the calls.
+                return _answer(task, *own, recorder)
         with recorder.replacing_handlers(log):
             if task.run not in _here.loaded:
                 if task.snapshot is None:

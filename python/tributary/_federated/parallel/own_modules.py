@@ -3,7 +3,6 @@
 import enum
 import functools
 import importlib.machinery
-import importlib.metadata
 import json
 import pathlib
 import sys
@@ -11,6 +10,8 @@ import sysconfig
 import types
 import urllib.parse
 from typing import Any, Iterator, Optional
+
+import cloudpickle
 
 EXTENSIONS = tuple(importlib.machinery.EXTENSION_SUFFIXES)
 
@@ -25,11 +26,12 @@ class OwnModules:
         files = {name: _file_of(module) for name, module in list(sys.modules.items())}
         compiled = {_package(name) for name, file in files.items() if file.endswith(EXTENSIONS)}
         excluded = {"__main__", "__mp_main__", "tributary", *compiled}
+        excluded |= cloudpickle.cloudpickle.list_registry_pickle_by_value()  # They travel as the script does.
         self._script = files.get("__main__", "")
         self.names = {
             name
             for name, file in files.items()
-            if file.endswith(".py") and _package(name) not in excluded and not self._is_installed(file)
+            if file.endswith(".py") and excluded.isdisjoint((name, _package(name))) and not self._is_installed(file)
         }
 
     def named_by(self, words: set[str]) -> list[str]:
@@ -71,6 +73,8 @@ class OwnModules:
     @functools.cached_property
     def _projects(self) -> set[pathlib.Path]:
         """The folders of installed projects, also of editable ones."""
+        import importlib.metadata  # It is slow, and the clients' processes do not need it.
+
         folders = set()
         for project in importlib.metadata.distributions():
             beside = pathlib.Path(str(project.locate_file(""))).resolve()
@@ -94,7 +98,7 @@ def words_of_module(module: types.ModuleType) -> set[str]:
         return set()
 
 
-def _editable_source(project: importlib.metadata.Distribution) -> Optional[pathlib.Path]:
+def _editable_source(project: Any) -> Optional[pathlib.Path]:
     try:
         origin = json.loads(project.read_text("direct_url.json") or "{}")
     except ValueError:

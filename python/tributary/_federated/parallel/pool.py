@@ -6,6 +6,7 @@ import math
 from multiprocessing.connection import wait
 from typing import Any, Iterator, Optional, Union
 
+from .. import random_states
 from ..client_calls import Calls
 from ..lanes import Lane
 from ..population import Population
@@ -101,7 +102,7 @@ class Pool:
         where = self._clients.where(call)
         change = outcome.change
         try:
-            with one_call_at_a_time(), with_torch_threads(outcome.threads):
+            with one_call_at_a_time(), random_states.restored(), with_torch_threads(outcome.threads):
                 state = CallState(call["state"], where, OLD_WORKER)
                 change = change or repeat_call(self._clients, self._lane_of(call), call, state)
         except Exception as e:

@@ -44,13 +44,15 @@ class Snapshot:
         pickler = _Pickler(self._pickles, self._buffers, self._own)
         try:
             pickler.dump(value)
+            for module in pickler.reached_modules():
+                pickler.dump(self._variables(module))
+        except Invalid:
+            raise
         except Exception as e:
             raise Invalid(
                 f"{argument}: make_client uses {_culprit(pickler.functions)}, which cannot be copied to another "
                 f"process ({e}): create it inside make_client"
             ) from e
-        for module in pickler.reached_modules():
-            pickler.dump(self._variables(module))
         pickler.dump(None)
         pickler.dump(list(pickler.definitions.items()))
         self.classes = list(pickler.classes)
