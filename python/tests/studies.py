@@ -1,7 +1,7 @@
-"""Simulates one small job of each kind, and prints the digests as JSON: `studies.py [PROCESSES [EXECUTOR]]`.
+"""Simulates one small job of each kind, and prints the digests as JSON: `studies.py JOB,… [PROCESSES [EXECUTOR]]`.
 
 The clients use only elementwise arithmetic, which gives the same bits on every machine. This script also runs with
-release 0.5.0, without arguments.
+release 0.5.0, if it gets only the jobs.
 """
 
 import concurrent.futures
@@ -86,10 +86,10 @@ def executor_of(kind):
             yield executor
 
 
-def main(processes=None, kind=None):
+def main(names, processes=None, kind=None):
     with executor_of(kind) if kind else contextlib.nullcontext() as executor:
         options = {"processes": int(processes), "executor": executor} if processes else {}
-        results = {name: tributary.simulate(WithoutCounter if name == "privacy" else Client, **job, **options) for name, job in JOBS.items()}
+        results = {name: tributary.simulate(WithoutCounter if name == "privacy" else Client, **JOBS[name], **options) for name in names.split(",")}
     print(json.dumps({name: [x.digest[:12], x.rounds] for name, x in results.items()}))
 
 

@@ -36,9 +36,10 @@ class Cycles(InFolder):
             def train(self, model, config):
                 return {"examples": 1}
 
-        if frozen := gc.get_freeze_count():  # The tests' runner has frozen objects, as a script may.
-            self.assertEqual(self.most_alive(lambda: torch.nn.Linear(2, 2), Client), 1)
-            self.assertGreater(gc.get_freeze_count(), frozen / 2 if frozen > 2000 else -1)
+        gc.freeze()  # A script's own frozen objects stay frozen.
+        frozen = gc.get_freeze_count()
+        self.assertEqual(self.most_alive(lambda: torch.nn.Linear(2, 2), Client), 1)
+        self.assertGreater(gc.get_freeze_count(), frozen / 2)
         gc.unfreeze()
         self.assertEqual(self.most_alive(lambda: torch.nn.Linear(2, 2), Client), 1)
         self.assertEqual(gc.get_freeze_count(), 0)

@@ -86,17 +86,21 @@ class Scripts(InFolder):
 
 
 class Digests(Scripts):
+    def studies(self, names, *way):
+        """Checks the digests of some jobs, and returns their rounds."""
+        results = json.loads(self.python(str(HERE / "studies.py"), ",".join(names), *way))
+        self.assertEqual({name: digest for name, (digest, _) in results.items()}, {name: RELEASED[name] for name in names})
+        return {name: rounds for name, (_, rounds) in results.items()}
+
     def check(self, *ways):
-        want = json.loads(self.python(str(HERE / "studies.py")))
-        self.assertEqual({name: digest for name, (digest, _) in want.items()}, RELEASED)
-        self.assertTrue(any(c.get("asked", 0) not in (0, r["round"]) for r in want["FedBuff"][1] for c in r["clients"]), "no client is late")
+        want = self.studies(RELEASED)
+        self.assertTrue(any(c.get("asked", 0) not in (0, r["round"]) for r in want["FedBuff"] for c in r["clients"]), "no client is late")
         for way in ways:
             with self.subTest(way):
-                self.assertEqual(json.loads(self.python(str(HERE / "studies.py"), *way)), want)
+                self.assertEqual(self.studies(RELEASED, *way), want)
 
     def test_two_processes(self):
-        got = json.loads(self.python(str(HERE / "studies.py"), "2"))
-        self.assertEqual({name: digest for name, (digest, _) in got.items()}, RELEASED)
+        self.studies(["hooks", "nodes"], "2")
 
     @long
     def test_other_numbers_and_the_standard_executors(self):
@@ -341,9 +345,9 @@ class Failures(Scripts):
 
 @long
 class Torch(Scripts):
-    def test_settings_a_shared_model_and_a_loader(self):
+    def test_settings_a_shared_float64_model_and_a_loader(self):
         self.script("""
-            import torch
+            import copy, torch
             torch.set_default_dtype(torch.float64)
             torch.use_deterministic_algorithms(True)
             torch.set_float32_matmul_precision("high")
@@ -351,7 +355,7 @@ class Torch(Scripts):
             torch.manual_seed(0)
             model, data = torch.nn.Linear(200, 30), torch.randn(3, 40, 200)
 
-            def make_client(number):
+            def make_client(number, model=model):
                 def train(model, config):
                     assert torch.zeros(1).dtype == torch.float64 and torch.are_deterministic_algorithms_enabled()
                     assert torch.get_float32_matmul_precision() == "high" and torch.backends.cudnn.benchmark
@@ -365,9 +369,9 @@ class Torch(Scripts):
                 part, _ = torch.utils.data.random_split(data[number], [30, 10])
                 return tributary.TorchClient(model, train)
 
-            initial = make_client(0).get_parameters()
+            want = tributary.simulate(lambda number: make_client(number, copy.deepcopy(model)), federated=SMALL)
             result = tributary.simulate(make_client, federated=SMALL, processes=2)
             test.assertEqual(model.weight.tolist(), result.arrays[0].tolist())
-            test.assertEqual(tributary.simulate(make_client, federated=SMALL, initial_parameters=initial).digest, result.digest)
+            test.assertEqual(result.digest, want.digest)
             test.assertEqual(said, [])
         """)

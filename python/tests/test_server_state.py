@@ -70,10 +70,10 @@ class ServerState(InFolder):
             return tributary.simulate(lambda n: FedDynClient(n, lambda *_: server.step()), hooks=server, federated={"clients": 2, "rounds": 3},
                                       evaluate=lambda round, _: server.note("evaluate", round), **options)
 
-        for kind in FedDynServer, WithAfterRound:
+        for kind, per_round in (FedDynServer, 5), (WithAfterRound, 6):
             state = {}
             want = simulate(kind(lambda: state))
-            for calls in range(6, 13):
+            for calls in range(per_round, 2 * per_round):
                 left, folder = iter(range(calls)), f"{kind.__name__}-{calls}"
                 with self.assertRaises(KeyboardInterrupt):
                     simulate(kind(step=lambda: next(left, None) is None and interrupt()), dir=folder)

@@ -93,6 +93,29 @@ class HiddenModels:
 Models = Union[TorchModels, HiddenModels]
 
 
+class WideTensors:
+    """Holds the values that a client's float64 tensors have before a call.
+
+    Loading parameters leaves such a tensor alone if it is equal in float32. Its further digits would thus pass from one
+    call of a shared model to the next, and the result would depend on the order of the calls.
+    """
+
+    def __init__(self, client: Any) -> None:
+        self._client = client
+        tensors = client._tensors() if is_torch_client(client) else []
+        self._values = {
+            index: t.detach().clone()
+            for index, t in enumerate(tensors)
+            if (t.is_floating_point() or t.is_complex()) and t.element_size() > (8 if t.is_complex() else 4)
+        }
+
+    def restore(self) -> None:
+        """Gives the tensors those values back."""
+        tensors = self._client._tensors() if self._values else []
+        for index, value in self._values.items():
+            tensors[index].detach().copy_(value)
+
+
 def is_torch_client(client: object) -> bool:
     """Reports whether the client is a `TorchClient`, without importing torch."""
     return hasattr(client, "_frozen_digests")

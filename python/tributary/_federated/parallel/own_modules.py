@@ -25,7 +25,7 @@ class OwnModules:
     def __init__(self) -> None:
         files = {name: _file_of(module) for name, module in list(sys.modules.items())}
         compiled = {_package(name) for name, file in files.items() if file.endswith(EXTENSIONS)}
-        excluded = {"__main__", "__mp_main__", "tributary", *compiled}
+        excluded = {"__main__", "__mp_main__", "tributary", "cloudpickle", *compiled}
         excluded |= cloudpickle.cloudpickle.list_registry_pickle_by_value()  # They travel as the script does.
         self._script = files.get("__main__", "")
         self.names = {

@@ -45,6 +45,7 @@ class Snapshot:
         try:
             pickler.dump(value)
             for module in pickler.reached_modules():
+                pickler.dump(module.__name__)
                 pickler.dump(self._variables(module))
         except Invalid:
             raise
@@ -91,14 +92,21 @@ def load(memory: memoryview) -> tuple[Any, list[type]]:
     settings.apply()
     unpickler = pickle.Unpickler(stream, buffers=(memory[start:end] for start, end in places))
     value = unpickler.load()
-    for variables in iter(unpickler.load, None):
-        for owner, name, x in variables:
-            if isinstance(x, _NotCopied):
-                x.check(owner, name)
-            elif vars(owner).get(name, variables) is not x:
-                setattr(owner, name, x)
+    for module in iter(unpickler.load, None):
+        try:
+            _set_variables(unpickler.load())
+        except Exception as e:
+            raise ImportError(f"the variables of the module {module}: {type(e).__name__}: {e}") from e
     vars(sys.modules["__main__"]).update(unpickler.load())
     return value, unpickler.load()
+
+
+def _set_variables(variables: list[tuple[Any, str, Any]]) -> None:
+    for owner, name, value in variables:
+        if isinstance(value, _NotCopied):
+            value.check(owner, name)
+        elif name not in vars(owner) or vars(owner)[name] is not value:
+            setattr(owner, name, value)
 
 
 class _NotCopied:
