@@ -63,6 +63,10 @@ bench-clients: build ## federated Python clients: through the broker against tri
 bench-round: build ## memory and CPU time of a simulated round of ResNet-18 clients, against a plain loop
 	TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/benchmarks/bench_round.py
 
+.PHONY: bench-processes
+bench-processes: build ## simulate(processes=8) with clients that sleep, against a plain process pool; needs cloudpickle
+	TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_processes.py
+
 bench-start: build ## time to the first step: tributary run against torchrun with DDP, for docs/benchmarks.md; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
