@@ -159,7 +159,7 @@ class Copies(Scripts):
                     return rate * partitions[number] * Config.scale * lazy.factor
         """)
         write("lazy.py", "factor = 1")
-        write("checkout/library.py", 'setting = "imported"')
+        write("checkout/library.py", 'import logging\nlogging.getLogger("study").setLevel(logging.ERROR)\nsetting = "imported"')
         write("site/library-1.dist-info/METADATA", "Name: library")
         write("site/library-1.dist-info/direct_url.json", json.dumps({"url": pathlib.Path("checkout").resolve().as_uri(), "dir_info": {"editable": True}}))
         write("main.py", PRELUDE + textwrap.dedent("""

@@ -24,13 +24,15 @@ def serve(pipe_fd: int, lifeline: int, memory_fd: int, snapshot_fd: int) -> None
     os.register_at_fork(after_in_child=pipe.close)  # A loader that kept it open would hide this process's death.
     with contextlib.suppress(EOFError, ConnectionError):
         sys.argv[:], levels = pipe.recv()
-        recorder = _record_logs(levels)
+        recorder = _record_logs()
         try:
             clients, classes = snapshot.load(memoryview(mmap.mmap(snapshot_fd, 0, access=mmap.ACCESS_COPY)))
         except Exception as e:
             pipe.recv()
             pipe.send_bytes(outcomes.dumps(outcomes.unloadable(e, "processes"), []))
             return
+        for name, level in levels.items():  # This follows the imports, in which libraries set their own levels.
+            logging.getLogger(name).setLevel(level)
         memory = mmap.mmap(memory_fd, 0)
         with clients.collector.freezing():
             while call := pipe.recv():
@@ -60,10 +62,8 @@ def _end_with(lifeline: int) -> None:
     threading.Thread(target=wait, daemon=True).start()
 
 
-def _record_logs(levels: dict[str, int]) -> outcomes.Recorder:
-    """Gives the loggers the script's levels, and keeps their records for the script."""
-    for name, level in levels.items():
-        logging.getLogger(name).setLevel(level)
+def _record_logs() -> outcomes.Recorder:
+    """Keeps the records of all loggers for the script."""
     recorder = outcomes.Recorder()
     logging.root.addHandler(recorder)
     os.register_at_fork(after_in_child=lambda: logging.root.removeHandler(recorder))
