@@ -87,7 +87,7 @@ class OneServer(unittest.TestCase):
     def test_state_over_the_budget(self):
         session = self.join("budget", ranks=1, steps=1, settings={"memory_budget": "8MiB"})
         session.pull()
-        with self.assertRaisesRegex(Halted, r"state of 4.0 MiB is too large.* 3 × 4.0 MiB.*raise memory_budget to 13MiB"):
+        with self.assertRaisesRegex(Halted, r"state of 4.0 MiB is too large.* 3 × 4.0 MiB.*raise memory_budget to 13MiB \(settings="):
             session.push(0, null=True, state=bytes(4 * MIB))
         until(lambda: "raise memory_budget to 13MiB" in self.cluster.ps("status", "budget"))
         session.close()

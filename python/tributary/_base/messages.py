@@ -53,6 +53,7 @@ SETTINGS = (
 ADVICE = {
     "with on_bad: null in the job": 'with on_bad: null in the job (settings={"on_bad": "null"})',
     "make the job with optimizer.shadow": 'make the job with optimizer.shadow (settings={"optimizer": {"shadow": …}})',
+    ", or make the state smaller": ' (settings={"memory_budget": …}), or make the state smaller',
 }
 
 
