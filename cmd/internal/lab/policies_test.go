@@ -181,7 +181,7 @@ func TestPolicyMistakes(t *testing.T) {
 		"world=cartpole objective=ldr":                                             "want an objective of policies",
 		"world=cartpole world.hyper.agent=2":                                       `"agents"`,
 		"world=chain model.init=pole":                                              "4 inputs and 2 outputs (cartpole with ppo), and chain with ppo needs 2 and 5",
-		"world=cartpole world.steps=4096 memory_budget=4MiB":                       "each rank has a state of 2.6 MiB",
+		"world=cartpole world.steps=4096 memory_budget=2MiB":                       "8 games × 4096 steps × about 84 bytes are 2752696 bytes, and memory_budget has room for 2097152",
 		"world=cartpole batch=100":                                                 "1024 moves of a rollout: the nearest that does is 128",
 		"world=cartpole staleness=-1":                                              "want epochs: 1, or a staleness of 0",
 		"world=pendulum objective=aro_ddpg world.epochs=1 staleness=-1":            "a reference that moves",
