@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"tributary/client"
+	"tributary/internal/bubble"
 	"tributary/job"
 )
 
@@ -47,7 +47,7 @@ func TestLoadDeclinesMoreThanTheLimit(t *testing.T) {
 		0: {entry(Serves, 4, 1), entry(Serves, 5, 2), entry(Serves, 7, 1)},
 		1: {entry(Serves, 4, 1), entry(Declines, 5, 2), entry(Serves, 5, 2), entry(Serves, 7, 1)},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			journal, steps := newJournal(t), &scripted{work: pulls}
 			if err := journal.folder().SetLimit("j", limit); err != nil {
 				t.Fatal(err)

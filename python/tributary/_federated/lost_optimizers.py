@@ -93,7 +93,7 @@ class OptimizerWatch:
 
 
 def _state_tensors(optimizer: Any) -> list[Any]:
-    """Returns the tensors that earlier steps have left. Adagrad has tensors before its first step, which do not count."""
+    """Returns the tensors that earlier steps have left. Those that Adagrad has from the start do not count."""
     is_tensor = sys.modules["torch"].is_tensor
     entries = [entry for entry in getattr(optimizer, "state", {}).values() if isinstance(entry, dict)]
     if entries and float(entries[0].get("step", 1)) == 0:

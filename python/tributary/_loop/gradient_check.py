@@ -68,8 +68,8 @@ class GradientCheck:
         if changed:
             self._member.warn(
                 "job %r: the loop changes the gradient of %s after backward(), which acts on each rank's gradient and "
-                "not on their mean as under DDP: to clip the mean, pass clip= in place of clip_grad_norm_; if a wrapper of "
-                "the optimizer does that, such as LARC, pass the wrapper to wrap()",
+                "not on their mean as under DDP: to clip the mean, pass clip= in place of clip_grad_norm_; if a "
+                "wrapper of the optimizer does that, such as LARC, pass the wrapper to wrap()",
                 self._member.job,
                 changed,
             )
