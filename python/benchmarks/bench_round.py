@@ -113,12 +113,13 @@ def simulated(model: nn.Module, per_round: int, rounds: int, processes: Optional
 
     meter = Meter()
     with tempfile.TemporaryDirectory() as folder, meter.running():
+        parallel: dict = {"processes": processes} if processes else {}
         tributary.simulate(
             lambda number: tributary.TorchClient(model, train),
             strategy=strategy,
             federated={"clients": CLIENTS, "rounds": rounds, "fraction_train": 1e-9, "min_train_nodes": per_round},
             dir=folder,
-            **({"processes": processes} if processes else {}),
+            **parallel,
         )
     return meter
 

@@ -31,6 +31,14 @@ func TestExternal(t *testing.T) {
 			}
 		}
 	}
+	for seed := uint64(External); total.OptimizersLoaded == 0 && seed < External+300; seed++ { // Few runs may lack a takeover.
+		if p := NewPlan(seed); p.Rule == optim.External && p.Faults.WorkerCrash > 0 {
+			r := Run(seed, nil)
+			if total.add(&r.Counts); !r.OK {
+				t.Errorf("seed %d: %s\n\t%s\n\treplay: %s", seed, r.Plan, r.Fault, r.Replay)
+			}
+		}
+	}
 	t.Logf("%d pieces, %d optimizers loaded, %d timelines", total.StatePieces, total.OptimizersLoaded, total.Timelines)
 	if total.StatePieces == 0 || total.OptimizersLoaded == 0 {
 		t.Error("no piece was sent, or no worker has loaded an optimizer")

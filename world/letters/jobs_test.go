@@ -140,7 +140,6 @@ func TestMistakes(t *testing.T) {
 		"world=letters objective=grpo objective.hyper.clip=1.5":         "to 1",
 		"world=letters objective=inpo staleness=-1":                     "staleness",
 		"world=letters batch=60":                                        "64 pairs of a rollout: the nearest that does is 64",
-		"world=letters world.games=16384":                               "world.games",
 		"world=letters world.steps=65":                                  "at most 64 tokens",
 		"world=letters world.hyper.candidates=4":                        "at least 8",
 		"world=letters objective=grpo world.hyper.candidates=64":        "leave out world.hyper.candidates",

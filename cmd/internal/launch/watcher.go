@@ -229,7 +229,7 @@ type hopeless struct{ error }
 // close is called when all scripts have ended. It returns the reason if the watcher has ended them.
 func (w *watcher) close(ctx context.Context) error {
 	_ = os.RemoveAll(w.folder)
-	w.countAllTimeouts(ctx)                               // Another launcher may have stopped the job for that reason.
+	w.countAllTimeouts(ctx) // Another launcher may have stopped the job for that reason.
 	w.checkAwaitedAtEnd(ctx)
 	w.name.release(len(w.waitingJobs()) > 0)
 	w.mu.Lock()

@@ -46,8 +46,8 @@ func TestResumeWithOtherSettings(t *testing.T) {
 				}
 			}
 			got, unchanged := rundir.ReadSummary(dir), rundir.ReadSummary(whole)
-			if got.Step != unchanged.Step || (got.TestLoss != unchanged.TestLoss) != c.differs {
-				t.Errorf("step %d with a loss of %v, and unchanged step %d with %v; want a difference: %v", got.Step, got.TestLoss, unchanged.Step, unchanged.TestLoss, c.differs)
+			if got.Step != unchanged.Step || (*got.TestLoss != *unchanged.TestLoss) != c.differs {
+				t.Errorf("step %d with a loss of %v, and unchanged step %d with %v; want a difference: %v", got.Step, *got.TestLoss, unchanged.Step, *unchanged.TestLoss, c.differs)
 			}
 		})
 	}

@@ -128,8 +128,8 @@ func TestResumeLonger(t *testing.T) {
 		t.Errorf("the job file is not that of the longer job:\n%s", read(t, filepath.Join(dir, rundir.JobFile)))
 	}
 	a, b := rundir.ReadSummary(dir), rundir.ReadSummary(whole)
-	if a.Step != 10 || a.TestLoss != b.TestLoss {
-		t.Errorf("made longer it came to step %d with a loss of %v, want 10 and %v", a.Step, a.TestLoss, b.TestLoss)
+	if a.Step != 10 || *a.TestLoss != *b.TestLoss {
+		t.Errorf("made longer it came to step %d with a loss of %v, want 10 and %v", a.Step, *a.TestLoss, *b.TestLoss)
 	}
 }
 

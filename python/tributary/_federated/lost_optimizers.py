@@ -71,7 +71,7 @@ class OptimizerWatch:
         """Reports whether the optimizer's state is untouched since the call of another node."""
         last, versions = self._left.get(optimizer, (node, []))
         tensors = _state_tensors(optimizer)
-        same = [t is ref() and t._version == version for t, (ref, version) in zip(tensors, versions)]
+        same = [t._version == version and t is ref() for t, (ref, version) in zip(tensors, versions)]
         return last != node and bool(same) and all(same)
 
     def _judge(self, use: _Use, node: int, number: int) -> None:

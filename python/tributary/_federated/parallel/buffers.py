@@ -59,8 +59,9 @@ class Buffers:
             root = root.base
         layout = (x.shape, x.dtype, x.strides, x.flags.writeable)
         if isinstance(root, np.memmap) and isinstance(root.base, mmap.mmap) and root.filename and root.mode != "c":
+            mapping = (root.filename, root.offset)
             if x is root:
-                return _open_array, (root.filename, root.offset, *layout)
+                return _open_array, (*mapping, *layout)
             return _view_of, (root, x.ctypes.data - root.ctypes.data, *layout)
         self._owners.append(x)
         memory = pickle.PickleBuffer((ctypes.c_char * size).from_address(low))
