@@ -182,7 +182,13 @@ func TestRolesAgainstSubjects(t *testing.T) {
 			if server {
 				want = a.route == "tb.JOB.files.NODE.FROM" || a.route == "tb.JOB.stream.SHARD.NODE.FROM"
 			}
-			if want = want && a.job == "own" && a.name == "site" && !strings.Contains(a.subject, "*"); got != want {
+			want = want && a.job == "own" && a.name == "site" && !strings.Contains(a.subject, "*")
+			if !server && a.publish { // An endpoint relays nodes' messages, but only under the token's own name.
+				want = want || a.subject == "tb.own.peer.site.site" || a.subject == "tb.own.peer.rival.site"
+			} else if !server {
+				want = want || a.subject == "tb.own.peer.site.*"
+			}
+			if got != want {
 				t.Errorf("token of a server %t, publish %t on %s: allowed is %t", server, a.publish, a.subject, got)
 			}
 		}
