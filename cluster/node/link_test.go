@@ -228,16 +228,25 @@ func TestBlockedLink(t *testing.T) {
 
 func withRankState(s *job.Spec) { s.RankState = true }
 
+// inflating is a connection on which every push is longer than a message may be.
+type inflating struct{ comm.Conn }
+
+func (c inflating) Publish(subject string, h *wire.Header, payload []byte) error {
+	if h.Kind == wire.Push {
+		payload = make([]byte, comm.MaxMessageBytes+1)
+	}
+	return c.Conn.Publish(subject, h, payload)
+}
+
 // TestNeverSent: what no receiver would take ends the job with a sentence, not with
 // a wait.
 func TestNeverSent(t *testing.T) {
-	p := newPlace(t, 100, 0, broker.Options{}, withRankState)
-	w := p.join("w1", p.dial(p.url))
+	p := newPlace(t, 100, 0, broker.Options{})
+	w := p.join("w1", inflating{p.dial(p.url)})
 	work, err := w.Pull(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.SaveState(0, make([]byte, comm.MaxMessageBytes+1))
 	if err := w.Push(t.Context(), client.Contribution{Rank: 0, Step: work.Step, Version: work.Version, Grad: make([]float32, 100)}); err != nil {
 		t.Fatal(err)
 	}
