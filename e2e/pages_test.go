@@ -16,11 +16,15 @@ import (
 
 var shell = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```$")
 
+// accuracy matches a result of a built-in model, which is the same on every machine.
+var accuracy = regexp.MustCompile(`(?m)^(test accuracy|worst node) +[\d. ±]+%`)
+
 // firstPages are the pages that run before every change. The others are long tests.
 var firstPages = []string{"README.md", "tutorial.md", "install.md", "operations.md", "machines.md"}
 
 // TestPages runs the commands of each page as a new user would: from top to bottom, in a
-// fresh clone. Blocks marked sh are run, others are not. It belongs to `make test-pages`.
+// fresh clone. Blocks marked sh are run, others are not. They must print the accuracies
+// that the page shows. It belongs to `make test-pages`.
 func TestPages(t *testing.T) {
 	if os.Getenv("TRIBUTARY_PAGES") == "" {
 		t.Skip("NOT RUN: make test-pages runs the commands of the pages")
@@ -53,7 +57,12 @@ func TestPages(t *testing.T) {
 				tier.Long(t)
 			}
 			t.Parallel()
-			runPage(t, clone, script.String())
+			out := runPage(t, clone, script.String())
+			for _, shown := range accuracy.FindAllString(string(text), -1) {
+				if !strings.Contains(out, shown) {
+					t.Errorf("the page shows %q, but its commands print %q", shown, accuracy.FindAllString(out, -1))
+				}
+			}
 		})
 	}
 	if ran < 5 {
@@ -75,7 +84,8 @@ func builtClone(t *testing.T) string {
 
 // runPage runs the commands in a copy of the clone, with a loopback interface and
 // processes of their own, so that pages may use the usual ports and leave servers running.
-func runPage(t *testing.T, clone, script string) {
+// It returns their output.
+func runPage(t *testing.T, clone, script string) string {
 	path := os.Getenv("PATH")
 	if strings.Contains(script, "pip install") && exec.Command("python3", "-c", "import torch").Run() != nil {
 		if exec.Command("/usr/bin/python3", "-c", "import torch").Run() != nil {
@@ -100,8 +110,9 @@ func runPage(t *testing.T, clone, script string) {
 	cmd.WaitDelay = 5 * time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, last(string(out), 60))
+		t.Fatalf("%v\n%s", err, last(string(out), 60))
 	}
+	return string(out)
 }
 
 // last are the last n lines of a text.
