@@ -1,5 +1,5 @@
-// Command regression is a worker of one's own: two workers fit a line to
-// numbers of their own with a model that the server knows only as tensors.
+// Command regression shows a custom worker: two workers fit a line to
+// their own data, with a model that the server knows only as tensors.
 //
 //	go run ./examples/regression
 //

@@ -1,4 +1,4 @@
-// Package bounded decodes JSON from strangers in memory that its length pays for.
+// Package bounded decodes untrusted JSON, using memory in proportion to its length.
 package bounded
 
 import (

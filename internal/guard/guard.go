@@ -1,5 +1,5 @@
-// Package guard is the door of everything that this project serves over HTTP: it only
-// lets read, and only those who know its token, whatever other pages a browser has open.
+// Package guard protects all HTTP endpoints of this project. It allows only reads, requires
+// a token, and rejects requests from other pages that a browser has open.
 package guard
 
 import (
