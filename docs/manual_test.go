@@ -78,11 +78,16 @@ func TestOneStatementPerLine(t *testing.T) {
 	}
 }
 
-// The README and the tutorial show the code of the files that their commands run.
+// The README, the tutorial and federated.md show the code of the files that their commands run.
 func TestQuotedScripts(t *testing.T) {
 	quickStart := codeBlocks(read(t, "../README.md"), "python")[0]
 	if !strings.HasSuffix(read(t, "../examples/pytorch/quickstart.py"), quickStart) {
 		t.Error("the README's script differs from examples/pytorch/quickstart.py")
+	}
+	for _, block := range codeBlocks(read(t, "federated.md"), "python") {
+		if !strings.Contains(read(t, "../examples/federated/clinics.py"), block) {
+			t.Errorf("examples/federated/clinics.py lacks this code of federated.md:\n%s", block)
+		}
 	}
 	tutorial := read(t, "tutorial.md")
 	plain, ported := read(t, "../examples/tutorial/plain.py"), read(t, "../examples/tutorial/train.py")

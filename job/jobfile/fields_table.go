@@ -42,7 +42,7 @@ var about = []Field{
 	{Path: "model.adapters.rank", Range: "1 or more", Meaning: "Trains low-rank adapters (LoRA) and leaves the model's own parameters as they are: pushes contain the adapters alone. For softmax, mlp and cnn."},
 	{Path: "model.adapters.from", Range: "path of a safetensors file", Meaning: "The trained model that the adapters are for, on every worker. tributary model merges them into it."},
 
-	{Path: "data.name", Range: "digits, mnist, fashion-mnist, csv, libsvm, shakespeare, synthetic, auctions, lists, returns, applicants, reviews, circle, domains, causes, knapsacks, local, none", Meaning: "Training data of built-in models; none with model.kind tensors. local: registered clients train on their own data; it sets timeouts.worker to 1m, checkpoint.every to 1 and on_bad to null. csv is any table: CSV, JSON or Parquet. shakespeare is a text whose next character is predicted, synthetic makes clients with different data: docs/federated.md#data-partitioning."},
+	{Path: "data.name", Range: "digits, mnist, fashion-mnist, csv, libsvm, shakespeare, synthetic, auctions, lists, returns, applicants, reviews, circle, domains, causes, knapsacks, local, none", Meaning: "Training data of built-in models; none with model.kind tensors. local: registered clients train on their own data; it sets timeouts.worker to 1m, checkpoint.every to 1 and on_bad to null. csv is any table: CSV, JSON or Parquet. shakespeare is a text whose next character is predicted, synthetic makes clients with different data: docs/reference/federated-jobs.md#data-partitioning."},
 	{Path: "data.path", Range: "file or folder", Meaning: "Where the data is, on every worker. Required by csv (a table in any format, or a folder of its parts), libsvm and shakespeare; the folder of mnist and fashion-mnist."},
 	{Path: "data.label", Range: "name of a column, first, last, or its number from 1", Meaning: "Column of a csv file to predict; none means the last one."},
 	{Path: "data.target", Range: "path of a file",
@@ -61,7 +61,7 @@ var about = []Field{
 	{Path: "data.alpha", Range: "0 to 1000", Meaning: "synthetic: how much the models of clients differ."},
 	{Path: "data.beta", Range: "0 to 1000", Meaning: "synthetic: how much their examples differ."},
 
-	{Path: "data.partition.kind", Range: "as federated.partition.kind", Meaning: "Gives each rank of a synchronous job its own examples, for aggregation rules that treat ranks differently. Without the section data.partition every epoch distributes all examples anew."},
+	{Path: "data.partition.kind", Range: "as federated.partition.kind", Meaning: "Gives each rank of a synchronous job its own examples, for aggregation rules that treat ranks differently. Without the section data.partition every epoch redistributes all examples."},
 	{Path: "data.partition.alpha", Range: "as federated.partition.alpha", Meaning: "The same for ranks."},
 	{Path: "data.partition.classes", Range: "as federated.partition.classes", Meaning: "The same for ranks."},
 	{Path: "data.partition.shard", Range: "as federated.partition.shard", Meaning: "The same for ranks."},
@@ -183,7 +183,7 @@ var about = []Field{
 	{Path: "federated.holdout_by", Range: "values, position", Meaning: "What decides whether a row of a table or of a site's file is held out. values, the default of new jobs, keeps each row on its side when the file or the site's number changes, and meets the share on average. Jobs that were stored without this field draw by position. So do other data, which refuse an explicit values."},
 	{Path: "federated.max_delta", Range: "0, or 1e-30 to 1e30", Meaning: "Largest magnitude of an element of a client update; on_bad decides what happens to larger ones. Sums round each element to at most 2⁻⁶¹ × max_delta × the clients of a round, times max_examples ÷ the client's examples if examples are the weights; a client warns if raised limits lose over 1 % of a tensor's update. 0, the default for your own code, sets no limit, except 1000 in a round that exceeds memory_budget."},
 	{Path: "federated.max_examples", Range: "1 to 2⁴⁰", Meaning: "Largest number of examples that a client may report as its weight. With max_delta it sets the resolution of the sums."},
-	{Path: "federated.partition.kind", Range: "iid, classes, shards, dirichlet, dirichlet_balanced, dirichlet_inner, linear, square, exponential, natural", Meaning: "How the data is partitioned: docs/federated.md#data-partitioning."},
+	{Path: "federated.partition.kind", Range: "iid, classes, shards, dirichlet, dirichlet_balanced, dirichlet_inner, linear, square, exponential, natural", Meaning: "How the data is partitioned: docs/reference/federated-jobs.md#data-partitioning."},
 	{Path: "federated.partition.alpha", Range: "above 0", Meaning: "Dirichlet partitions: concentration. Smaller values make clients differ more."},
 	{Path: "federated.partition.classes", Range: "1 to 2^20", Meaning: "classes: number of single-class pieces per client."},
 	{Path: "federated.partition.shard", Range: "1 to 2^24", Meaning: "shards: examples per piece."},

@@ -260,17 +260,16 @@ class Clients(ClusterCase):
         self.assertEqual(sum("was stopped before its last round" in line for line in logs.output), 2)
 
     def test_page(self):
-        """The Python blocks of docs/federated.md, with the data and the functions that a reader has."""
-        text = "\0".join(re.findall(r"```python\n(.*?)```", (HERE.parents[1] / "docs" / "federated.md").read_text(), re.S))
-        text = re.sub(r'"rounds": \d+', '"rounds": 2', text).replace('": 12', '": 1')
+        """The Python blocks of the pages on federated jobs and nodes, with the data and the functions that a reader has."""
+        pages = "".join((HERE.parents[1] / "docs" / page).read_text() for page in ("reference/federated-jobs.md", "decentralised.md"))
+        text = "\0".join(re.findall(r"```python\n(.*?)```", pages, re.S))
+        text = re.sub(r'"rounds": \d+', '"rounds": 2', text).replace("processes=8", "processes=1")
         text = re.sub(r', creds="[^"]*"', "", text).replace("tributary.simulate(make_client,", "simulate(make_client,")
-        names = {"tributary": tributary, "simulate": self.simulate, "Net": lambda: torch.nn.Linear(2, 2),
+        names = {"tributary": tributary, "Net": lambda: torch.nn.Linear(2, 2), "job": {"federated": federated(1, 2, config={"local-epochs": 1})},
                  "load_data": lambda number: mock.Mock(dataset=range(5)), "train_fn": lambda model, loader, epochs, lr: 0.5}
-        clients, hooks, nodes = text.split("\0")
+        hooks, clients, nodes = text.split("\0")
         exec(clients, names)
-        self.assertEqual([r["loss"] for r in names["result"].rounds], [0.5, 0.5])
-        self.assertEqual([a.shape for a in names["arrays"]], [(2, 2), (2,)])
-        tributary.delete("sites")
+        self.assertEqual([r["loss"] for r in self.simulate(names["make_client"], **names["job"]).rounds], [0.5, 0.5])
         tributary.submit("sites", names["make_client"](0), federated=federated(1, 2, steered=True, config={"local-epochs": 1}))
         site = self.start("sites", names["make_client"](0), 0)
         exec(hooks, {**names, "simulate": lambda *args, **job: tributary.simulate(*args, dir=self.cluster.path("hooks"), **job)})
