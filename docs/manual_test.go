@@ -24,15 +24,28 @@ func manual(t *testing.T) map[string]string {
 	return all
 }
 
-// The manual and its tutorial stay short.
+// generated names the pages of docs/reference that tests write from the code.
+var generated = []string{
+	"aggregation", "estimates", "job-fields", "messages", "metrics", "objectives", "optimizers", "packages", "python",
+	"strategies", "worlds",
+}
+
+// The manual stays short. The hand-written reference counts too, so that moving text there makes no room.
 func TestManualLength(t *testing.T) {
-	const limit, tutorialLimit = 34000, 1000
+	const limit, tutorialLimit = 69000, 1000
+	counted := manual(t)
+	for page, text := range pages(t) {
+		name, isReference := strings.CutPrefix(strings.TrimSuffix(page, ".md"), "reference/")
+		if isReference && !slices.Contains(generated, name) {
+			counted[page] = text
+		}
+	}
 	words := 0
-	for _, text := range manual(t) {
+	for _, text := range counted {
 		words += len(strings.Fields(text))
 	}
-	if words < 10000 || words > limit {
-		t.Errorf("the manual has %d words, want 10000 to %d: remove what it says twice", words, limit)
+	if words < limit/2 || words > limit {
+		t.Errorf("the guides and the hand-written reference have %d words, want %d to %d: remove what they say twice", words, limit/2, limit)
 	}
 	if words := len(strings.Fields(read(t, "tutorial.md"))); words > tutorialLimit {
 		t.Errorf("the tutorial has %d words, want at most %d", words, tutorialLimit)
