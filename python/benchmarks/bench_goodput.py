@@ -89,9 +89,10 @@ def as_worker(model: Any, optimizer: Any, row: str) -> Iterator[tuple]:
 
 
 def work(row: str, machine: int) -> None:
+    loaded = time.monotonic() + LOADING  # This includes the import, which torchrun's processes repeat on shared cores.
     import torch
 
-    time.sleep(LOADING)
+    time.sleep(max(0, loaded - time.monotonic()))
     torch.manual_seed(0)
     linear = torch.nn.Linear(300, 300)
     torch.manual_seed(os.getpid())

@@ -22,8 +22,8 @@ from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_
 
 LAYERS, WIDTH = 2, 1000
 COMPUTE = 0.3  # seconds of one worker in one step
-WARMUP, MEASURED = 3, 6  # steps, or DiLoCo's rounds
-INNER_STEPS = 30
+WARMUP, MEASURED = 3, 6  # steps
+INNER_STEPS, WARMUP_ROUNDS, MEASURED_ROUNDS = 30, 2, 2  # for DiLoCo and local SGD
 
 
 class SleepingLayer(torch.autograd.Function):
@@ -61,7 +61,7 @@ def train(model: torch.nn.Module, optimizer: Any, batches: int) -> int:
     return batches
 
 
-# Each of the next three functions sets up one site. Its result trains for a while, and returns the number of steps.
+# Each of the next four functions sets up one site. Its result trains for a while, and returns the number of steps.
 
 
 def ddp(site: int, hook: str = "") -> Callable[[], float]:
@@ -74,6 +74,22 @@ def ddp(site: int, hook: str = "") -> Callable[[], float]:
         state = powerSGD_hook.PowerSGDState(None, matrix_approximation_rank=4, start_powerSGD_iter=2)
         model.register_comm_hook(state, powerSGD_hook.powerSGD_hook)
     return functools.partial(train, model, torch.optim.SGD(model.parameters(), lr=1e-4), 1)
+
+
+def local_sgd(site: int) -> Callable[[], float]:
+    """Is the baseline of DiLoCo. It averages the parameters as rarely, and in half precision."""
+    torch.distributed.init_process_group("gloo", f"tcp://{testbed.NEAR}:29500", world_size=2, rank=site)
+    model = Model()
+    optimizer = torch.optim.SGD(model.parameters(), lr=1e-4)
+
+    def one_round() -> float:
+        train(model, optimizer, INNER_STEPS)
+        halves = torch.nn.utils.parameters_to_vector(model.parameters()).detach().half()
+        torch.distributed.all_reduce(halves)
+        torch.nn.utils.vector_to_parameters(halves.float() / 2, model.parameters())
+        return INNER_STEPS
+
+    return one_round
 
 
 def synchronous(site: int, ranks: int = 2, settings: dict | None = None, **options: Any) -> Callable[[], float]:
@@ -107,6 +123,7 @@ STEPS: dict[str, tuple[Callable[..., Callable[[], float]], dict]] = {
     "ranks8": (synchronous, dict(ranks=8, overlap=True)),
     "ranks8-bundle4": (synchronous, dict(ranks=8, settings={"bundle": 4})),
     "diloco": (diloco, {}),
+    "local-sgd": (local_sgd, {}),
 }
 
 
@@ -117,17 +134,19 @@ def work(sites: Sites, site: int, row: str) -> None:
     torch.manual_seed(site)
     setup, options = STEPS[row]
     advance = setup(site, **options)
-    for _ in range(WARMUP) if site else itertools.count():
+    warmup, measured = (WARMUP_ROUNDS, MEASURED_ROUNDS) if setup in (diloco, local_sgd) else (WARMUP, MEASURED)
+    for _ in range(warmup) if site else itertools.count():
         advance()
     began, before = time.monotonic(), testbed.traffic()
-    steps = sum(advance() for _ in range(MEASURED))
+    steps = sum(advance() for _ in range(measured))
+    seconds = (time.monotonic() - began) / steps
     up, down = ((b - a) / steps / (LAYERS * WIDTH**2) for a, b in zip(before, testbed.traffic()))
-    print(
-        f"{row:16}{(time.monotonic() - began) / steps:6.2f} s a step; bytes a parameter: {up:.2f} up, {down:.2f} down"
-    )
+    print(f"{row:16}{seconds:6.2f} s a step; bytes a parameter: {up:.2f} up, {down:.2f} down")
+    testbed.record(f"{row} step", seconds)
 
 
 def measure_steps(row: str, mbit: float) -> None:
+    testbed.record_settings(parameters=LAYERS * WIDTH**2, mbit=mbit, round_trip=testbed.ROUND_TRIP, compute=COMPUTE)
     with Sites(mbit) as sites:
         sites.fork(work, sites, 0, row)
         far = sites.fork(work, sites, 1, row)

@@ -201,6 +201,11 @@ def report_cost(name: str, ours: list[Trial], gloo: list[Trial]) -> None:
     print(f"{name:18} {line}")
 
 
+def record(name: str, trial: Trial) -> None:
+    testbed.record(f"{name} step", trial.seconds)
+    testbed.record(f"{name} busiest", trial.busiest)
+
+
 def run_turns(names: list[str], turns: int, alone: bool) -> None:
     ours: dict[str, list[Trial]] = collections.defaultdict(list)
     ddp: dict[Setting, list[Trial]] = collections.defaultdict(list)
@@ -208,9 +213,12 @@ def run_turns(names: list[str], turns: int, alone: bool) -> None:
         print(f"medians after turn {turn} of {turns}; DDP's speed is 1; load average {os.getloadavg()[0]:.1f}")
         for name in names:
             setting = ROWS[name].setting
+            testbed.record_settings(**dataclasses.asdict(setting))
             ours[name].append(run_tributary(ROWS[name]))
+            record(name, ours[name][-1])
             if (setting.mbit or setting == LARGE) and not alone and len(ddp[setting]) < turn:
                 ddp[setting].append(run_ddp(setting))
+                record("ddp", ddp[setting][-1])
             report = report_speed if setting.mbit else report_cost
             report(name, ours[name], ddp[setting])
 

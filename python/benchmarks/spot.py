@@ -2,6 +2,7 @@
 
 Only steps that survive count. They are taken from the point at which the job resumes after the first loss to that after
 the last, so the result covers whole periods. The variants mostly sleep, and run side by side in separate namespaces.
+Their losses are staggered, so that one variant's restart does not compete with another's for the processors.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ MBIT = 25
 PERIOD, AWAY = 180, 30  # seconds
 WARMUP, CALM = 3, 20  # steps before the first loss
 SETTINGS: dict[str, dict] = {"default": {}, "replicas": {"replicas": 2}, "5m": {"checkpoint": {"after": "5m"}}}
-VARIANTS = [*SETTINGS, "torchrun"]
+SAVE_AFTER = {"torchrun": 300, "torchrun-30s": 30}  # seconds between checkpoints; our default has 30 at the least
+VARIANTS = [*SETTINGS, *SAVE_AFTER]
 
 
 class Mark(NamedTuple):
@@ -44,15 +46,15 @@ class Cluster:
         self.switch = switch
         self.variant = variant
         (switch.folder / "progress").touch()
-        (switch.folder / "saved").write_text("0")
         self.launchers = [self._launch(machine) for machine in range(MACHINES)]
 
     def _launch(self, machine: int) -> int:
-        if self.variant == "torchrun":
+        if self.variant in SAVE_AFTER:
             command = [sys.executable, "-m", "torch.distributed.run", f"--nnodes={MACHINES - 1}:{MACHINES}"]
             command += [f"--local-addr={address(machine)}", "--rdzv-backend=c10d", f"--rdzv-endpoint={address(0)}"]
             command += [f"--rdzv-conf=is_host={int(machine == 0)},last_call_timeout=2,keep_alive_interval=1"]
             command += ["--rdzv-id=job", "--max-restarts=1000", "--monitor-interval=0.5", spot_script.__file__]
+            command += ["torchrun", str(SAVE_AFTER[self.variant])]
         else:
             command = [testbed.PS, "run", "--python", sys.executable, "--job", "job"]
             command += ["--machines", ",".join(map(address, range(MACHINES)))]
@@ -76,7 +78,7 @@ class Cluster:
 
     def cut_power(self, number: int) -> Recovery:
         """Takes the machines in turn, except for the one that has torchrun's store, whose loss would end the job."""
-        machine = 1 + number % (MACHINES - 1) if self.variant == "torchrun" else (1 + number) % MACHINES
+        machine = 1 + number % (MACHINES - 1) if self.variant in SAVE_AFTER else (1 + number) % MACHINES
         lost = time.monotonic()
         self.switch.unplug(machine)
         testbed.kill_tree(self.launchers[machine])
@@ -91,14 +93,34 @@ class Cluster:
         return Recovery(resumed.steps, max(0, before.steps - resumed.steps), resumed.time - lost)
 
 
-def measure(variant: str, periods: int) -> None:
+def period_lengths(periods: int) -> list[float]:
+    """Returns seconds whose mean is PERIOD, spread evenly over the shortest time between checkpoints.
+
+    Equal periods would end at the same time after a checkpoint, which may be lucky for one variant.
+    """
+    return [PERIOD + min(SAVE_AFTER.values()) * ((number + 0.5) / periods - 0.5) for number in range(periods)]
+
+
+def record(name: str, step: float, lengths: list[float], losses: list[Recovery]) -> None:
+    testbed.record_settings(
+        machines=MACHINES, parameters=spot_script.PARAMETERS, mbit=MBIT, period=PERIOD, periods=len(lengths), away=AWAY
+    )
+    testbed.record(f"{name} calm step", step)
+    for seconds, earlier, loss in zip(lengths, losses, losses[1:]):
+        testbed.record(f"{name} share", (loss.kept - earlier.kept) * step / seconds)
+        testbed.record(f"{name} pause", loss.pause)
+        testbed.record(f"{name} repeated", loss.repeated * step)
+
+
+def measure(variant: str, periods: int, delay: float) -> None:
     name, losses, loads = f"spot:{variant}", [], []
+    lengths = period_lengths(periods)
     with Switch(MACHINES, MBIT) as switch:
         cluster = Cluster(switch, variant)
         step = cluster.calm_step()
-        began = time.monotonic()
+        began = time.monotonic() + delay
         for number in range(periods + 1):
-            time.sleep(max(0, began + number * PERIOD - time.monotonic()))
+            time.sleep(max(0, began + sum(lengths[:number]) - time.monotonic()))
             loss = cluster.cut_power(number)
             losses.append(loss)
             loads.append(os.getloadavg()[0])
@@ -112,18 +134,21 @@ def measure(variant: str, periods: int) -> None:
         f"{mean(x.pause for x in losses[1:]):.0f} s and repeats {step * mean(x.repeated for x in losses[1:]):.0f} s; "
         f"load average {mean(loads):.1f}"
     )
+    record(name, step, lengths, losses)
 
 
 def run(variants: list[str], periods: int) -> None:
-    print(f"spot takes about {periods * PERIOD // 60 + 3} minutes")
+    print(f"spot takes about {periods * PERIOD // 60 + 5} minutes")
     env = dict(os.environ, TESTBED_ISOLATED="")
     runs = {}
-    for name in variants:  # Linux divides busy processors by session, so one variant's restarts do not starve another.
-        runs[name] = subprocess.Popen([sys.executable, __file__, name, str(periods)], env=env, start_new_session=True)
+    for number, name in enumerate(variants):
+        command = [sys.executable, __file__, name, str(periods), str(number * PERIOD / len(variants))]
+        # Linux divides busy processors by session, so one variant's restarts do not starve another.
+        runs[name] = subprocess.Popen(command, env=env, start_new_session=True)
     if failed := [name for name, process in runs.items() if process.wait()]:
         sys.exit(f"spot has failed for {', '.join(failed)}")
 
 
 if __name__ == "__main__":
     testbed.isolate()
-    measure(sys.argv[1], int(sys.argv[2]))
+    measure(sys.argv[1], int(sys.argv[2]), float(sys.argv[3]))

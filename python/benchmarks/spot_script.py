@@ -7,13 +7,12 @@ import json
 import os
 import sys
 import time
-from pathlib import Path
 
 MACHINES, PARAMETERS = 4, 1 << 18
 COMPUTE = 2.5  # seconds for a batch
 LOADING = 10  # seconds from the start of a process until it can train, including its imports
 TIMEOUT = 10  # seconds after which a silent machine counts as lost, as in Tributary's timeouts.replace
-SAVE_AFTER = 300  # seconds between the checkpoints under torchrun
+ADAMW: dict = dict(lr=1e-4, beta1=0.9, beta2=0.999, eps=1e-8, weight_decay=0.01, amsgrad=False, maximize=False)
 STARTED = time.monotonic()
 
 
@@ -26,24 +25,41 @@ def note(steps: float) -> None:
         log.write(f"{time.monotonic()} {steps}\n")
 
 
-def under_torchrun() -> None:
-    """Saves only its progress, so its checkpoints cost nothing. A restart does not postpone the next one."""
+def save(state: dict) -> None:
+    """Writes a checkpoint to the folder that all machines share, without using a link."""
     import torch
+
+    with open("saving", "wb") as file:
+        torch.save(state, file)
+        file.flush()
+        os.fsync(file.fileno())
+    os.replace("saving", "saved")
+
+
+def under_torchrun(save_after: float) -> None:
+    """Trains with AdamW, and saves its parameters and moments. A restart does not postpone the next checkpoint."""
+    import torch
+    from torch.optim.adamw import adamw  # The class AdamW would add seconds of imports to each restart.
 
     finish_loading()
     torch.distributed.init_process_group("gloo", timeout=datetime.timedelta(seconds=6 * TIMEOUT))
     torch.distributed.distributed_c10d._set_pg_timeout(datetime.timedelta(seconds=TIMEOUT))
-    gradient, saved = torch.zeros(PARAMETERS), Path("saved")
-    steps = float(saved.read_text())
+    state: dict = {name: torch.zeros(PARAMETERS) for name in ("weights", "mean", "square")}
+    state.update(updates=torch.zeros(()), steps=0.0, saved=time.monotonic())
+    if os.path.exists("saved"):
+        state = torch.load("saved")
+    size = torch.distributed.get_world_size()
     while True:
         if torch.distributed.get_rank() == 0:
-            note(steps)
-            if time.time() - saved.stat().st_mtime >= SAVE_AFTER:
-                Path("saving").write_text(str(steps))
-                os.replace("saving", saved)
+            note(state["steps"])
+            if time.monotonic() - state["saved"] >= save_after:
+                state["saved"] = time.monotonic()
+                save(state)
         time.sleep(COMPUTE)
+        gradient = torch.rand(PARAMETERS) / size
         torch.distributed.all_reduce(gradient)
-        steps += torch.distributed.get_world_size() / MACHINES
+        adamw([state["weights"]], [gradient], [state["mean"]], [state["square"]], [], [state["updates"]], **ADAMW)
+        state["steps"] += size / MACHINES
 
 
 def under_tributary(settings: dict) -> None:
@@ -66,7 +82,7 @@ def under_tributary(settings: dict) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) > 1:
-        under_tributary(json.loads(sys.argv[1]))
+    if sys.argv[1] == "torchrun":
+        under_torchrun(float(sys.argv[2]))
     else:
-        under_torchrun()
+        under_tributary(json.loads(sys.argv[1]))

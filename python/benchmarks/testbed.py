@@ -10,6 +10,7 @@ import collections
 import contextlib
 import ctypes
 import fcntl
+import json
 import multiprocessing
 import os
 import select
@@ -35,6 +36,21 @@ def isolate() -> None:
         command = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", sys.executable, "-u", *sys.argv]
         os.execvpe("unshare", command, dict(os.environ, TESTBED_ISOLATED="1", OMP_NUM_THREADS="1"))
     subprocess.run("ip link set lo up".split(), check=True)
+
+
+def record(name: str, value: float) -> None:
+    """Prints a measured value for figures.py, if JSON is 1."""
+    _print_json({"name": name, "value": value})
+
+
+def record_settings(**settings: object) -> None:
+    """Prints the settings of a measurement for figures.py, if JSON is 1."""
+    _print_json({"settings": settings})
+
+
+def _print_json(line: dict) -> None:
+    if os.environ.get("JSON") == "1":
+        os.write(sys.stdout.fileno(), f"\n{json.dumps(line)}\n".encode())  # Several processes may share the output.
 
 
 def traffic(device: str = DEVICE) -> tuple[int, int]:

@@ -9,6 +9,11 @@
 LINES = $(if $(filter 1,$(JSON)),--json)
 TURNS ?= 10
 
+.PHONY: figures
+figures: build ## measure docs/figures.json, for the README and docs/benchmarks.md; needs root, make python-current and an idle hour; broken off, it continues
+	@command -v $(CURRENT_PYTHON) >/dev/null || { echo "figures: nothing was measured, because it needs torch: run make python-current"; exit 1; }
+	$(CURRENT_PYTHON) python/benchmarks/figures.py $(ROWS)
+
 bench: bench-instructions ## micro-benchmarks, and the instructions of a step
 	$(GO) test -run '^$$' -bench . -skip Long -benchmem ./...
 

@@ -1,0 +1,71 @@
+"""The rows that figures.py measures, in their order. The tables of docs/benchmarks_test.go read them by name."""
+
+from __future__ import annotations
+
+import dataclasses
+
+
+@dataclasses.dataclass(frozen=True)
+class Row:
+    """A command that measures some variants and their baseline once. It runs `turns` times."""
+
+    name: str
+    command: str  # from the repository's root; "python" stands for the interpreter of figures.py
+    measures: dict[str, str]  # for each name in the data file, the name that the command prints
+    turns: int
+    seconds: int  # of one turn, on two cores of a Xeon at 2 GHz
+    trial_flags: str = ""  # shorten the command in a trial
+
+
+def named(variants: list[str], *quantities: str) -> dict[str, str]:
+    """Returns measures that keep the names that the command prints."""
+    return {f"{variant} {quantity}": f"{variant} {quantity}" for variant in variants for quantity in quantities}
+
+
+def losses(*variants: str) -> Row:
+    names = [f"spot:{variant}" for variant in variants]
+    command = f"python python/benchmarks/bench_machines.py {' '.join(names)} --periods 5"
+    measures = named(names, "calm step", "share", "pause", "repeated")
+    return Row("losses", command, measures, turns=1, seconds=1190, trial_flags="--periods 1")
+
+
+def machines(*names: str, turns: int, seconds: int) -> Row:
+    command = f"python python/benchmarks/bench_machines.py {' '.join(names)} --turns 1"
+    return Row(f"machines:{names[0]}", command, named([*names, "ddp"], "step", "busiest"), turns, seconds)
+
+
+def links(ours: str, baseline: str, seconds: int) -> Row:
+    command = f"python python/benchmarks/bench_links.py {ours} {baseline}"
+    return Row(f"links:{ours}", command, named([ours, baseline], "step"), turns=2, seconds=seconds)
+
+
+def steps(millions: int, workers: int, seconds: int) -> Row:
+    ways = ["shared", "tcp", "tls", "off", "bare"]
+    command = f"bin/ps bench step --params {millions} --workers {workers} --direct {','.join(ways)}"
+    printed = f"step {millions} M, {workers} workers, {{}}: time against bare"
+    measures = {f"{way} step": printed.format(way) for way in ways[:-1]}
+    measures["bare step"] = printed.format("tcp") + ", baseline"
+    return Row(f"steps:{millions}M", f"{command} --runs 1 --seconds 2 --json", measures, turns=3, seconds=seconds)
+
+
+def memory(millions: int, seconds: int) -> Row:
+    measures = {}
+    for process in ("server", "worker"):
+        measures[f"{process} peak"] = f"{millions} M, capacity: peak of the {process}"
+        measures[f"{process} estimate"] = f"{millions} M, capacity: peak of the {process}, baseline"
+    command = f"bin/ps bench size --params {millions} --cases capacity --json"
+    return Row(f"memory:{millions}M", command, measures, turns=2, seconds=seconds)
+
+
+ROWS = [
+    losses("default", "replicas", "torchrun-30s"),
+    machines("4x4", "4x4+4", turns=2, seconds=140),
+    machines("overlap", "clip", turns=2, seconds=190),
+    machines("one-peer", turns=1, seconds=275),
+    links("f32", "ddp", seconds=115),
+    links("topk", "ddp-powersgd", seconds=60),
+    links("diloco", "local-sgd", seconds=105),
+    steps(1, 1, seconds=20),
+    steps(25, 2, seconds=40),
+    memory(124, seconds=70),
+]
