@@ -33,7 +33,7 @@ func (w *world) takeAway(lost ...*launcher) (started []*launcher) {
 	return started
 }
 
-// leaveOnlyOn removes one part of the latest checkpoints from all disks but those of the given machines.
+// leaveOnlyOn removes one part of the latest checkpoints from all disks except the given machines' disks.
 func (w *world) leaveOnlyOn(holders ...*launcher) {
 	for _, l := range w.launchers {
 		if d := w.diskOf(l); !slices.Contains(holders, l) {
@@ -84,6 +84,36 @@ func TestRunsRecoverWithoutAPerson(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stopWithPartsOn signals the first machines, and leaves all parts of the stop's checkpoint on one disk. Copies are slow.
+func stopWithPartsOn(t *testing.T, signals, holder int) (*world, []*launcher) {
+	w, all := trainedFor(t, 5, nil)
+	w.copyTime = 3 * time.Second
+	for _, l := range all[:signals] {
+		w.signal(l)
+	}
+	w.await("the stop", time.Minute, func() bool { return w.job().end == Stopped })
+	var parts []modelPart
+	for shard, l := range all {
+		parts = append(parts, modelPart{w.job().saved, shard})
+		w.diskOf(l).parts = nil
+	}
+	w.diskOf(all[holder]).parts = parts
+	return w, all
+}
+
+func TestReceiverOfCopiesGetsANotice(t *testing.T) {
+	w, all := stopWithPartsOn(t, 3, 0)
+	w.await("the first copy", time.Minute, func() bool { return w.diskOf(all[3]).parts != nil })
+	w.signal(all[3])
+	w.takeAwayAtTheirEnd(all[:4]...)
+}
+
+// The brokers' machines have nothing to copy, but the fourth machine's copies need a broker.
+func TestBrokersStayForTheCopiesOfOthers(t *testing.T) {
+	w, all := stopWithPartsOn(t, 4, 3)
+	w.takeAwayAtTheirEnd(all[:4]...)
 }
 
 func TestLostStoreIsRefusedUnlessAllRecover(t *testing.T) {
@@ -203,22 +233,36 @@ func (w *world) drawPlaces() (drawn []*launcher) {
 	return drawn
 }
 
-// giveNotices signals machines one after another, each before the earlier ones have their copies, and replaces them when
-// they have ended. No step may be lost.
+// giveNotices signals any set of machines that leaves one. Some get their notices together, and others later, but before
+// the copies end. Copies take seconds, so a launcher that does not wait for them is gone before they end.
 func (w *world) giveNotices() {
+	w.copyTime = w.upTo(4 * time.Second)
 	var noticed []*launcher
-	copying := func(l *launcher) bool { return !l.exited && (l.own.Phase == Leaving || l.own.needsCopies()) }
 	for _, l := range w.drawPlaces() {
-		for end := w.now + w.upTo(4*time.Second); w.now < end && slices.ContainsFunc(noticed, copying); {
-			w.step()
-		}
-		if noticed != nil && !slices.ContainsFunc(noticed, copying) {
-			break
+		if noticed != nil && w.draw.IntN(2) == 0 {
+			for end := w.now + w.upTo(10*time.Second); w.now < end && !w.isKept(2); {
+				w.step()
+			}
+			if w.isKept(2) {
+				break
+			}
 		}
 		w.signal(l)
 		noticed = append(noticed, l)
 	}
-	w.await("the end of those with a notice", time.Minute, func() bool { return len(w.launchers) == len(w.list)-len(noticed) })
+	w.takeAwayAtTheirEnd(noticed...)
+	w.copyTime = 0
+}
+
+// takeAwayAtTheirEnd replaces machines that have had a notice, once their launchers have ended. No step may be repeated.
+func (w *world) takeAwayAtTheirEnd(noticed ...*launcher) {
+	w.t.Helper()
+	w.await("the end of the launchers with a notice", copyLimit, func() bool {
+		return !slices.ContainsFunc(noticed, func(l *launcher) bool { return !l.exited })
+	})
+	if !w.isKept(1) {
+		w.fail("the launchers with a notice have ended, but the others lack parts of the checkpoint at step %d", w.job().saved.step)
+	}
 	reached := w.job().step
 	w.resumedAt = reached
 	w.takeAway(noticed...)

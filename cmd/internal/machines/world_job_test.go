@@ -33,6 +33,7 @@ type disk struct {
 const (
 	stepTime        = 10 * instant
 	checkpointEvery = 10
+	copyLimit       = 2 * time.Minute // after which a launcher with a signal gives up its copies
 )
 
 func (w *world) diskOf(l *launcher) *disk {
@@ -64,7 +65,7 @@ func (w *world) job() *modelJob {
 	return job
 }
 
-// serversWith returns the launchers whose servers are up, and can exchange files with that of l.
+// serversWith returns the launchers whose servers are up, and can exchange files with l's server.
 func (w *world) serversWith(l *launcher) (servers []*launcher) {
 	for _, x := range w.launchers {
 		if x.own.Plan.Store == l.own.Plan.Store && x.own.hasPlan() && x.own.Phase != Starting && w.healed(l, x) <= w.now {
@@ -97,9 +98,11 @@ func (w *world) canRead(l *launcher, c modelCheckpoint) bool {
 	return true
 }
 
-// save records a checkpoint, whose parts are each on two machines, whether or not these have had a signal.
+// save records a checkpoint, whose parts are each on two machines. These may have had a signal, unless they hand their
+// shards over.
 func (w *world) save(l *launcher) {
-	j, servers := w.jobOf(l), w.serversWith(l)
+	j := w.jobOf(l)
+	servers := slices.DeleteFunc(w.serversWith(l), func(x *launcher) bool { return x.status.Duty == HandOver })
 	j.saved = modelCheckpoint{l.own.Plan.Store, j.step}
 	for _, x := range servers {
 		d := w.diskOf(x)
@@ -126,12 +129,17 @@ func (w *world) uncopied(l *launcher) (parts []modelPart) {
 	return parts
 }
 
-// copyPart gives one part of l's disk a further copy.
+// copyPart gives one part of l's disk a further copy, if the time for that has passed.
 func (w *world) copyPart(l *launcher) {
 	parts, keepers := w.uncopied(l), w.keepersWith(l)
 	if parts == nil || !slices.ContainsFunc(w.serversWith(l), func(x *launcher) bool { return x.cfg.HasBroker() }) {
+		l.copiedAt = w.now
 		return
 	}
+	if w.now-l.copiedAt < w.copyTime {
+		return
+	}
+	l.copiedAt = w.now
 	keepers = slices.DeleteFunc(keepers, func(x *launcher) bool { return slices.Contains(w.diskOf(x).parts, parts[0]) })
 	d := w.diskOf(keepers[w.draw.IntN(len(keepers))])
 	d.parts = append(d.parts, parts[0])
@@ -139,7 +147,20 @@ func (w *world) copyPart(l *launcher) {
 
 // hasCopies reports whether a launcher with a signal may stop waiting for copies.
 func (w *world) hasCopies(l *launcher) bool {
-	return w.uncopied(l) == nil || w.now-l.signalledAt > time.Minute
+	return w.uncopied(l) == nil || w.now-l.signalledAt > copyLimit
+}
+
+// isKept reports whether each part of the job's latest checkpoint is on n disks of machines without a signal, or on all
+// of those. It looks only at the disks, so it does not depend on what the launchers believe.
+func (w *world) isKept(n int) bool {
+	saved := w.job().saved
+	keepers := slices.DeleteFunc(slices.Clone(w.launchers), func(l *launcher) bool { return l.signalled })
+	for shard := range w.list {
+		if saved.step > 0 && w.holdersAmong(keepers, modelPart{saved, shard}) < min(n, len(keepers)) {
+			return false
+		}
+	}
+	return true
 }
 
 // advanceJobs lets the servers copy, and each store's job make a step if it can.

@@ -30,6 +30,7 @@ type world struct {
 	resumedAt     int                 // the step at which the job was last resumed
 	mostStores    int                 // that have trained at the same time
 	damagesWholes bool                // Whole checkpoints yield no parts.
+	copyTime      time.Duration       // how long a server needs to pass on one part
 	run           int64
 	history       []string
 }
@@ -46,7 +47,8 @@ type launcher struct {
 	exited      bool
 	signalled   bool
 	signalledAt time.Duration
-	messages    int // that it has sent and received
+	copiedAt    time.Duration // when its server last passed on a part, or had none to pass on
+	messages    int           // that it has sent and received
 	pings       int
 }
 
