@@ -1,0 +1,62 @@
+package launch
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/layout"
+	"tributary/ledger"
+)
+
+// storeWith returns a store with one job, which has a checkpoint at step 5. No server runs.
+func storeWith(t *testing.T, file string, finished bool) authority.Authority {
+	spec, err := jobfile.Parse([]byte(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	record, err := job.NewRecord(spec, []layout.Tensor{{Name: "w", Shape: []int{8}}}).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	decided := ledger.Record{State: ledger.State{N: 1, Timeline: 1, Cuts: []ledger.CheckpointID{{Timeline: 1, Step: 5}}, Finished: finished}}
+	store := authority.NewMemory(time.Now)
+	for key, value := range map[string][]byte{admin.JobKey(spec.Name): record, admin.RecordKey(spec.Name): decided.Encode()} {
+		if _, err := store.CAS(t.Context(), authority.Op{Key: key, Value: value}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return store
+}
+
+// A run that went back to a whole checkpoint of a private job would forget the budget that it has spent since.
+func TestUnfinishedPrivateJobGetsNoWholeCheckpoint(t *testing.T) {
+	const public = "name: fit\nfederated: {clients: 100, rounds: 10, fraction_train: 0.1}\n"
+	const private = public + "privacy: {epsilon: 2, delta: 1e-4, clip: 1, noise: 5}\n"
+	for name, c := range map[string]struct {
+		file            string
+		finished, wants bool
+	}{
+		"unfinished and public":  {public, false, true},
+		"unfinished and private": {private, false, false},
+		"finished and private":   {private, true, true},
+	} {
+		cluster := &runCluster{auth: storeWith(t, c.file, c.finished), link: &cli.Link{}}
+		k := &wholeKeeper{m: &listed{launcher: &launcher{cmd: &Cmd{Dir: t.TempDir()}, cluster: cluster}}, jobs: map[string]*wholeFile{}}
+		ctx, cancel := context.WithCancel(t.Context())
+		asks := false
+		err := k.write(ctx, "fit", func(string) {
+			asks = true
+			cancel()
+		})
+		cancel()
+		if asks != c.wants || !c.wants && err != nil {
+			t.Errorf("%s: the keeper asks for the checkpoint's parts: %v, want %v; error: %v", name, asks, c.wants, err)
+		}
+	}
+}
