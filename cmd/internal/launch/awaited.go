@@ -20,6 +20,7 @@ import (
 func (w *watcher) watchAwaited(ctx context.Context) {
 	checked := 0
 	for admin.Sleep(ctx, wake.Align(askEvery)) {
+		w.warnOfUnstoredName()
 		names := w.waitingJobs()
 		isDue := len(names) > checked || len(names) > 0 && w.lacksProcess()
 		if isDue && w.checkAwaited(ctx, names) == nil {

@@ -3,6 +3,7 @@ package launch
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -108,6 +109,24 @@ func TestLastingNames(t *testing.T) {
 	again.release(false)
 	if files, _ := os.ReadDir(os.TempDir()); first.text == second.text || again.text != first.text || len(files) != 1 {
 		t.Errorf("got %q, %q and then %q, with the files %v", first.text, second.text, again.text, files)
+	}
+}
+
+func TestUnstoredNameGetsOneWarning(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "missing")
+	t.Setenv("TMPDIR", missing)
+	for _, name := range []lastingName{(&Cmd{Dir: missing}).takeName(), takeGuestName("command")} {
+		out := &strings.Builder{}
+		w := &watcher{l: &launcher{out: &console{stderr: out}}, name: name, processes: []*process{{}}}
+		if w.warnOfUnstoredName(); out.Len() > 0 {
+			t.Errorf("no job needs the name, but got %q", out)
+		}
+		w.processes[0].noteLoads([]attach.Entry{{Job: "j", Worker: name.text + "-0"}})
+		w.warnOfUnstoredName()
+		w.warnOfUnstoredName()
+		if !validName.MatchString(name.text) || strings.Count(out.String(), missing) != 1 {
+			t.Errorf("got the name %q, and %q", name.text, out)
+		}
 	}
 }
 

@@ -36,6 +36,8 @@ type watcher struct {
 	name      lastingName
 	shares    *shares
 
+	warnsOfName sync.Once
+
 	// Only the goroutine of run uses these fields.
 	absent, lingering, cutOff lasting
 
@@ -231,6 +233,7 @@ func (w *watcher) close(ctx context.Context) error {
 	_ = os.RemoveAll(w.folder)
 	w.countAllTimeouts(ctx) // Another launcher may have stopped the job for that reason.
 	w.checkAwaitedAtEnd(ctx)
+	w.warnOfUnstoredName()
 	w.name.release(len(w.waitingJobs()) > 0)
 	w.mu.Lock()
 	verdict, stuckJob := w.verdict, w.stuckJob
