@@ -119,8 +119,13 @@ func currentToken(ctx context.Context, a authority.Authority) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("list nodes: %w", err)
 	}
+	// A job that was just taken out of this store may have made decisions since the leases were last renewed.
+	halted, err := a.List(ctx, LostKey(""))
+	if err != nil {
+		return 0, fmt.Errorf("list lost jobs: %w", err)
+	}
 	offset, revision, err := store.ReadOffset(ctx, a)
-	for _, e := range leases {
+	for _, e := range slices.Concat(leases, halted) {
 		revision = max(revision, e.Revision)
 	}
 	return revision + offset, err
