@@ -100,6 +100,81 @@ class Recovery(Machines):
         self.says(self.latest[5], "no checkpoint is complete")
         self.assertEqual(self.pulled(), [])
 
+    def parts(self, pattern):
+        return list(self.dir.glob(f"m*/runs/fit/cluster/ps-*/fit/{pattern}.db"))
+
+    @long
+    def test_damaged_parts_cause_no_loop(self):
+        self.prepare(3)
+        launchers = self.launch_all(FLAG)
+        self.reach(13)
+        self.preempt(launchers)
+        for path in self.parts("gen-*.shard-0"):
+            os.truncate(path, path.stat().st_size // 4)
+        self.forget_steps()
+        self.ends(self.launch_all(FLAG), 1)
+        self.assertEqual(self.pulled(), [])
+        self.says(self.latest[0], "halted: .* damaged")
+
+    def restores_backup(self, prepare_machine):
+        """Starts from a backup of step 20 while a part of the later checkpoints is away, and then brings that back."""
+        self.prepare(3)
+        launchers = self.launch_all()
+        self.reach(13)
+        self.wait_for_whole_checkpoints()
+        self.reach(23, checkpoint=20)
+        self.command(0, "backup", "fit", "-o", str(self.dir / "fit.tar"))
+        self.reach(33, checkpoint=30)
+        self.wait_for_health()
+        self.preempt(launchers)
+        unmounted = {path: path.read_bytes() for path in self.parts("gen-*-3?.shard-0")}
+        for path in unmounted:
+            path.unlink()
+        prepare_machine()
+        (self.dir / "fit.tar").rename(self.home(2) / "fit.tar")
+        self.forget_steps()
+        self.gate(22)
+        launchers = self.launch_all("--from", "fit.tar")
+        self.reach(22, checkpoint=20)
+        self.assertEqual(min(self.pulled()), 20, self.outputs())
+        self.wait_for("the later parts", lambda: self.parts("left-behind/gen-*-33.shard-1"))
+        self.preempt(launchers)
+        for path, content in unmounted.items():
+            path.write_bytes(content)
+        self.assertIn("resumes from step 33", self.command(0, "resume", "fit", "--from", "33"))
+        self.forget_steps()
+        self.launch_all()
+        self.resumes_at(33)
+
+    @long
+    def test_a_backup_keeps_later_parts(self):
+        self.restores_backup(lambda: None)
+
+    @long
+    def test_a_backup_on_an_empty_disk_keeps_later_parts(self):
+        def lose_all():
+            for i in 0, 1:
+                (self.folder(i) / "whole/fit.tar").unlink()
+            self.lose_disk(2)
+
+        self.restores_backup(lose_all)
+
+    @long
+    def test_a_signal_while_waiting_to_resume(self):
+        self.prepare(4)
+        a, b, c, d = self.launch_all(FLAG)
+        self.reach(13)
+        self.preempt([b, c])
+        for launcher in a, d:
+            self.says(launcher, "(?s)waits for the others.*waiting for")
+        self.assertNotIn("keep the folder", self.outputs())
+        self.preempt([d])
+        self.says(d, "warning: keep the folder runs/fit of this machine: no server runs")
+        self.forget_steps()
+        for i in 1, 2, 3:
+            self.launch(i, FLAG)
+        self.resumes_at(13)
+
     @long
     @unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
     def test_copies_fail_on_a_full_disk(self):

@@ -54,6 +54,8 @@ func (s *survey) note(name string, o admin.Orphan) admin.Orphan {
 	if !has || w.Submission != id || slices.Contains(o.Decided.Cuts, w.Checkpoint) {
 		return o
 	}
+	// An earlier restore may have left the checkpoint behind, because it lacked parts.
+	o.Decided.Left = slices.DeleteFunc(slices.Clone(o.Decided.Left), func(id ledger.CheckpointID) bool { return id == w.Checkpoint })
 	o.Decided.Cuts = append(slices.Clone(o.Decided.Cuts), w.Checkpoint)
 	slices.SortFunc(o.Decided.Cuts, ledger.CheckpointID.Compare)
 	o.Shardings = append(o.Shardings, ledger.Sharding{Timeline: w.Checkpoint.Timeline, Shards: w.Parts})
@@ -72,6 +74,11 @@ func (s *survey) history(name string) *ledger.State {
 // descendsFrom reports whether the job's history includes a whole checkpoint.
 func (s *survey) descendsFrom(w machines.Whole) bool {
 	return s.latest[w.Job].submission == w.Submission && !s.history(w.Job).Abandoned(w.Checkpoint)
+}
+
+// hasPassed reports whether the job's history includes a whole checkpoint, and has a later checkpoint too.
+func (s *survey) hasPassed(w machines.Whole) bool {
+	return s.descendsFrom(w) && s.history(w.Job).Newest().Compare(w.Checkpoint) > 0
 }
 
 // add makes later answers include a whole checkpoint that was unpacked.
