@@ -188,6 +188,38 @@ class Outsiders(Jobs):
             self.addCleanup(job.close)
             self.assertEqual(self.hears(fragments, lambda *_: self.turn(inner, other, torch.ones(2, 4))), [])
 
+    def test_federated_client(self):
+        def train(model, config):
+            self.turn(kept, model, torch.ones(2, 4))
+            return {"examples": 2}
+
+        client = tributary.TorchClient(network(), train)
+        kept = torch.optim.SGD(client.model.parameters(), lr=0.01)
+        self.assertEqual(self.hears("client", lambda *_: client.fit(client.get_parameters({}), {"seed": 1})), [])
+        self.assert_warned(self.hears("no-client", lambda *_: train(client.model, {})), "SGD trains parameters outside")
+
+    def test_optimizer_of_the_rule_external(self):
+        class MasterWeights(torch.optim.Optimizer):
+            """Lets an inner optimizer step copies of the parameters, which the job does not have."""
+
+            def step(self, closure=None):
+                for p, master in zip(model.parameters(), masters):
+                    master.data.copy_(p.data)
+                    master.grad = p.grad
+                inner.step()
+                for p, master in zip(model.parameters(), masters):
+                    p.data.copy_(master.data)
+
+        model = network()
+        masters = [p.detach().clone() for p in model.parameters()]
+        inner = torch.optim.SGD(masters, lr=0.01)
+        with warnings() as lines:
+            opt = tributary.wrap(model, MasterWeights(model.parameters(), {}), "external", steps=6, ranks=2, nats=self.cluster.nats)
+            self.addCleanup(opt.close)
+            for x, _ in opt.loader(numbered(32), 4, seed=0):
+                self.turn(opt, model, x)
+        self.assert_warned(lines, '"external"')
+
     @long
     def test_compiled_step_stays_one_graph(self):
         def graphs():

@@ -109,7 +109,7 @@ class Plans(Launch):
         return self.finish(self.launch(processes, "--fresh", *flags, **plan), code)
 
     def survives(self, processes, *flags, **plan):
-        """Returns the output of a run with kills, after comparing its result with that of a calm run."""
+        """Returns the output of a run with kills, after comparing its result with a calm run's result."""
         calm = self.train(processes, *flags, steps=plan.get("steps", 20))
         out = self.train(processes, "--max-restarts", str(len(plan["kills"])), *flags, **plan)
         self.assertEqual(self.result(out), self.result(calm))
@@ -213,6 +213,35 @@ class Waiting(Plans):
             out = self.train(2, *flags, code=1, kills=[10], settings=WAIT, **plan)
             self.assertRegex(out, rf"on_loss: wait, and keeps rank 1 for process \d, which has {text}")
             self.assertIn("stopped at step 10 of 20", out)
+
+
+@long
+class SeveralMachines(listed.Machines):
+    def train(self, processes, **plan):
+        """Returns the output of all launchers."""
+        for mark in (*self.home(0).glob("killed-*"), *self.home(0).glob("raised")):
+            mark.unlink()
+        self.env["PLAN"] = json.dumps(plan)
+        launchers = self.launch_all("--fresh", "-n", str(processes), "--max-restarts", "1")
+        self.ends(launchers, 0)
+        return "".join(launcher.output for launcher in launchers)
+
+    def survives(self, machines, processes, *plans):
+        self.prepare(machines, shared=True)
+        self.script("", start=ONCE)
+        calm = self.result(self.train(processes))
+        for plan in plans:
+            out = self.train(processes, kills=[10], **plan)
+            self.assertEqual(self.result(out), calm)
+            self.assertEqual(re.findall(r"restart \d+ of \d+: (.*)", out), ["signal: killed"], out)
+            if plan.get("stays_away"):
+                self.assertIn(REASON, out)
+
+    def test_another_machine_gets_the_rank(self):
+        self.survives(3, 1, {"stays_away": True}, {"settings": WAIT})
+
+    def test_two_processes_on_each(self):
+        self.survives(2, 2, {"stays_away": True, "victim": 3}, {"stays_away": True, "settings": WAIT})
 
 
 @long
