@@ -28,7 +28,7 @@ type load struct {
 
 // newLoad returns the load of a script that serves up to share ranks while no process is missing.
 func newLoad(j Journal, rec *job.Record, share int) load {
-	if rec.Spec.IsFederated() { // Each round deals out its clients anew.
+	if rec.Spec.IsFederated() { // Each round assigns its clients again.
 		return load{}
 	}
 	return load{journal: j, last: Entry{Job: rec.Name, Share: share}}

@@ -21,6 +21,7 @@ type overShare struct {
 	load attach.Entry
 }
 
+// Unwrap returns the script's error.
 func (e overShare) Unwrap() error { return e.error }
 
 // reason explains why such a script may fail only after a takeover.

@@ -6,7 +6,7 @@ import (
 )
 
 // A launcher learns of new machines from the relays. If the relays' machines have all been replaced, it needs the calls
-// in this file: launchers that miss others greet one address after another, and both ends note whom they have met.
+// in this file: launchers that miss others greet one address after another, and both ends note which launcher they have met.
 
 // lookUp greets the next machine that may know the current hosts, or may not know this one.
 func (x *exchange) lookUp() {
@@ -20,7 +20,7 @@ func (x *exchange) lookUp() {
 	}
 }
 
-// worthCalling returns the addresses that this launcher should greet, besides those of the relays.
+// worthCalling returns the addresses that this launcher should greet, besides the relays' addresses.
 func (x *exchange) worthCalling() (hosts List) {
 	known := map[string]bool{x.cfg.Name(): true}
 	for place, s := range x.view {

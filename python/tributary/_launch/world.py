@@ -133,7 +133,7 @@ def enter(member: Joined, job: str, ranks: int) -> None:
 
 
 def world_of(job: str, ranks: int) -> World:
-    """Returns a world for a job. That of `enter` does not repeat the warnings that it has given."""
+    """Returns a world for a job. If `enter` has made one, it returns that world, so no warning is repeated."""
     world = _joined_world()
     return world if world is not None and world.job == job else World(job, ranks)
 

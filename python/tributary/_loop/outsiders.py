@@ -12,7 +12,7 @@ import torch
 from .member import Member
 
 STEPS = 3  # of the job. An optimizer that is made for one batch can step both before and after step(), and so sees two.
-# An optimizer whose step() these modules call is DiLoCo's inner one, a client's, or that of the rule `external`.
+# These modules step DiLoCo's inner optimizers, federated clients' optimizers, and the rule `external`'s optimizer.
 _OWNERS = ("tributary._loop.", "tributary._wrap.", "tributary._federated.", "tributary.torch.", "tributary.learner.")
 
 
@@ -51,7 +51,7 @@ class Outsiders:
 
     @property
     def trains(self) -> bool:
-        """Whether the job goes on, and this process has not left it."""
+        """Whether the job is still running, and this process has not left it."""
         return self._member.trains
 
     def has(self, tensor: torch.Tensor) -> bool:
