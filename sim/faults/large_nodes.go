@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"slices"
 	"time"
 
 	"tributary/client"
@@ -50,11 +51,29 @@ func (x *worker) losesRelayed(o *client.Out, to *workerNode) bool {
 	return sends && !hears
 }
 
-// checkHeld checks that the worker has never held more messages than its nodes hear in one round.
+// heardFromOthers returns the most messages that the nodes of the worker's step need from other workers in one round.
+func (x *worker) heardFromOthers() int {
+	_, topology, _ := x.w.pipe.Spec.NewNetwork() // The job has compiled.
+	most := 0
+	for round := range uint64(topology.Period()) {
+		others := map[int]bool{}
+		for _, node := range x.todo.Ranks {
+			for _, neighbour := range topology.In(round + 1).Neighbours[node] {
+				if !slices.Contains(x.todo.Ranks, neighbour) {
+					others[neighbour] = true
+				}
+			}
+		}
+		most = max(most, len(others))
+	}
+	return most
+}
+
+// checkHeld checks that the worker has never held more messages than its nodes need in one round. Both numbers are
+// peaks over the life of the process, so both include the steps that a new rank assignment has aborted.
 func (x *worker) checkHeld() {
-	heard := min(x.w.plan.Ranks-1, x.mostNodes*x.w.pipe.Network.Degree())
-	if held := x.session.Stats().PeersHeld; held > uint64(heard) {
-		x.w.fail("%s has held %d messages, and its nodes hear at most %d in a round", x.name, held, heard)
+	if held := x.session.Stats().PeersHeld; held > uint64(x.mostHeard) {
+		x.w.fail("%s has held %d messages, and its nodes need at most %d in a round", x.name, held, x.mostHeard)
 	}
 }
 

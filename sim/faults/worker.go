@@ -51,7 +51,7 @@ type worker struct {
 	step      *peers.Step  // in a decentralized job, the current step of the nodes that this worker serves
 	doomed    bool         // A crash is scheduled. A process of worker 0 may crash earlier, in mid-push.
 	receiving bool         // In a decentralized job, the worker's nodes await their neighbours' messages.
-	mostNodes int          // the most nodes that the process has served in one step
+	mostHeard int          // the most messages that its nodes have needed from other workers in one round
 
 	busy   bool           // The application is computing, or waiting for the states of its ranks.
 	gaveUp bool           // The training for todo has failed, and is not tried again.
