@@ -36,7 +36,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		return err
 	}
 	if c.Print {
-		return jobflags.Print(spec)
+		return c.PrintSubmitted(spec)
 	}
 	if err := rundir.CheckOutput(&c.Out); err != nil {
 		return err

@@ -21,6 +21,7 @@ import (
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/job/jobfile"
+	"tributary/job/plan"
 	"tributary/worker"
 )
 
@@ -230,6 +231,26 @@ func PrefixError(file string, err error) error {
 		errs[i] = fmt.Errorf("%s: %s", file, p)
 	}
 	return errors.Join(errs...)
+}
+
+// PrintSubmitted is like [Print], and shows the intervals that a new job of large nodes gets when it is submitted.
+func (f *Flags) PrintSubmitted(s *job.Spec) error { return Print(f.withNodeIntervals(s)) }
+
+// withNodeIntervals returns s with the defaults of large nodes, which depend on the size of the model. If the data
+// cannot be read here, that size is unknown, and it returns s.
+func (f *Flags) withNodeIntervals(s *job.Spec) *job.Spec {
+	if !s.IsDecentralized() {
+		return s
+	}
+	rec, err := worker.NewRecord(s)
+	if err != nil {
+		return s
+	}
+	submitted := plan.WithNodeIntervals(rec, f.Combined.Given).Spec
+	c := *s
+	c.Checkpoint.Every = submitted.Checkpoint.Every
+	c.Eval.Every = submitted.Eval.Every
+	return &c
 }
 
 // Print writes s to standard output as a job file.

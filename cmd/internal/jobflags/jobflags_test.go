@@ -80,3 +80,27 @@ func TestSetFromFile(t *testing.T) {
 		t.Errorf("a file that is not there: %v", err)
 	}
 }
+
+// A printed job must train like the job itself, although it names every field.
+func TestPrintedIntervalsOfNodes(t *testing.T) {
+	for _, c := range []struct {
+		set              string
+		checkpoint, eval uint64
+	}{
+		{"model.hidden=[8]", 10, 10},
+		{"decentralized.rounds=120", 80, 80},
+		{"eval.every=20", 60, 20},
+	} {
+		f := &Flags{File: filepath.Join(t.TempDir(), "job.yaml"), Set: []string{c.set}}
+		if err := os.WriteFile(f.File, []byte("{model: {kind: mlp, hidden: [4000]}, decentralized: {nodes: 2, rounds: 100}}"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		s, err := f.Load()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s = f.withNodeIntervals(s); s.Checkpoint.Every != c.checkpoint || s.Eval.Every != c.eval {
+			t.Errorf("%s: checkpoint.every %d and eval.every %d, want %d and %d", c.set, s.Checkpoint.Every, s.Eval.Every, c.checkpoint, c.eval)
+		}
+	}
+}

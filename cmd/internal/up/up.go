@@ -67,7 +67,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		return err
 	}
 	if c.Print {
-		return jobflags.Print(spec)
+		return c.PrintSubmitted(spec)
 	}
 	if c.Seeds > 1 {
 		return c.repeat(ctx, spec)
