@@ -1,6 +1,9 @@
 package watch
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 const (
 	lossOver  = 20   // number of losses in the moving average; single batches are too noisy
@@ -13,6 +16,8 @@ type Loss struct {
 	// MayRise is true if only a loss that is not finite counts as bad. A policy's loss, for example, grows with its
 	// returns.
 	MayRise bool
+	// Unit is the word for a step in the texts, such as "round". The default is "step".
+	Unit string
 
 	recent      [lossOver]float64
 	n           int     // number of losses added; may exceed len(recent)
@@ -26,7 +31,7 @@ type Loss struct {
 func (l *Loss) Add(step uint64, x float64) {
 	if !finite(x) {
 		if !l.infinite {
-			l.infinite, l.bad = true, &BadLoss{step, fmt.Sprintf("The loss is not finite since step %d", step)}
+			l.infinite, l.bad = true, &BadLoss{step, fmt.Sprintf("The loss is not finite since %s %d", l.unit(), step)}
 		}
 		return
 	}
@@ -68,9 +73,11 @@ func (l *Loss) diagnose(step uint64, x, mean float64) {
 		if from == 0 {
 			from = step - min(step, lossOver) + 1
 		}
-		l.bad = &BadLoss{from, fmt.Sprintf("The loss is more than %d times its best since step %d", badTimes, from)}
+		l.bad = &BadLoss{from, fmt.Sprintf("The loss is more than %d times its best since %s %d", badTimes, l.unit(), from)}
 	}
 }
+
+func (l *Loss) unit() string { return cmp.Or(l.Unit, "step") }
 
 // Bad returns the current problem with the loss, or nil if there is none.
 func (l *Loss) Bad() *BadLoss { return l.bad }

@@ -1,6 +1,9 @@
 package watch
 
-import "testing"
+import (
+	"math"
+	"testing"
+)
 
 func TestLossOfAPolicyMayRise(t *testing.T) {
 	l := Loss{MayRise: true}
@@ -9,5 +12,13 @@ func TestLossOfAPolicyMayRise(t *testing.T) {
 	}
 	if l.Bad() != nil {
 		t.Error(l.Bad())
+	}
+}
+
+func TestLossUsesTheUnitOfItsJob(t *testing.T) {
+	l := Loss{Unit: "round"}
+	l.Add(50, math.NaN())
+	if want := "The loss is not finite since round 50"; l.Bad() == nil || l.Bad().Text != want {
+		t.Errorf("got %v, want %q", l.Bad(), want)
 	}
 }

@@ -80,6 +80,9 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
 		ranks: p.Ranks, stride: max(1, p.Stride), federated: p.Federated, draws: p.Clients > 0, known: slices.Clone(p.Measures), newest: map[string]float64{}}
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
+	if p.Stride > 0 { // The job is decentralized.
+		m.losing.Unit = "round"
+	}
 	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
 	m.failing = map[*os.File]bool{}
 	m.bundle = max(1, p.Bundle)

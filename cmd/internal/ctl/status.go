@@ -120,7 +120,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	}
 	c.verdict(w, s, rec)
 	printRecovery(w, s, words)
-	printBackups(w, s)
+	printBackups(w, s, words)
 	fmt.Fprintf(w, "coordinator\t%s; metrics in %s\n", cmp.Or(s.Coordinator, rec.Coordinator), s.Dir)
 	if c.Verbose {
 		fmt.Fprintf(w, "decisions\t%d; recovery generation %d, rank assignment %d\n", s.Decisions, s.Timeline, s.View)
@@ -215,7 +215,7 @@ func printRecovery(w io.Writer, s *watch.Status, words statusWords) {
 		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of %ss between workers\n", s.ShardMoves, s.RankMoves, words.rank)
 	}
 	if s.NumericsFrom > 0 {
-		fmt.Fprintf(w, "numerics\tversion %d since step %d; the result is not bitwise identical to a run with one version\n", s.Numerics, s.NumericsFrom)
+		fmt.Fprintf(w, "numerics\tversion %d since %s %d; the result is not bitwise identical to a run with one version\n", s.Numerics, words.step, s.NumericsFrom)
 	}
 	if s.EFResets > 0 {
 		fmt.Fprintf(w, "ef_resets\t%d: each time, a rank lost its error-feedback residual and restarted it at zero\n", s.EFResets)

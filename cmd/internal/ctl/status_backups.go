@@ -9,7 +9,7 @@ import (
 )
 
 // printBackups writes the status rows about shard replication: backup replicas, failovers and discarded messages.
-func printBackups(w io.Writer, s *watch.Status) {
+func printBackups(w io.Writer, s *watch.Status, words statusWords) {
 	if s.Replicas > 1 && !s.Ended() && s.Timeline > 0 {
 		var places []string
 		for _, n := range s.Nodes {
@@ -23,7 +23,7 @@ func printBackups(w io.Writer, s *watch.Status) {
 		fmt.Fprintf(w, "backups\t%s\n", strings.Join(places, ", "))
 	}
 	if f := s.LastFailover; f != nil {
-		fmt.Fprintf(w, "failovers\t%d; the last was at step %d and took %.1f s: %s\n", s.Failovers, f.Step, f.Seconds, f.Text)
+		fmt.Fprintf(w, "failovers\t%d; the last was at %s %d and took %.1f s: %s\n", s.Failovers, words.step, f.Step, f.Seconds, f.Text)
 	}
 	if s.StreamRefused+s.StreamDamaged > 0 {
 		fmt.Fprintf(w, "replication\tmessages refused for their sender or term: %d; damaged and sent again: %d\n", s.StreamRefused, s.StreamDamaged)
