@@ -9,7 +9,7 @@ import (
 )
 
 // endpoint is the part that both kinds of exchange share. It follows the job's decisions, and knows which messages
-// this worker may accept from whom.
+// this worker may accept from which sender.
 type endpoint struct {
 	net   *Network
 	led   *ledger.State

@@ -16,7 +16,7 @@ import (
 // stateCopies returns the most states that one server keeps at a time.
 func (p *Pipeline) stateCopies() int64 {
 	perServer := func(n int) int64 { return int64((n + p.Servers - 1) / p.Servers) }
-	if p.Clients > 0 { // Each client has a state. Those of the open round also have a new one, and those of the last an old one.
+	if p.Clients > 0 { // Each client has a state, and a second one if it takes part in the open or the previous round.
 		return perServer(p.Clients) + min(2*int64(p.Ranks), 2*perServer(p.Clients))
 	}
 	return perServer(p.Ranks) * (2*p.depth() + 1) // the states before, at and after the open steps

@@ -25,7 +25,7 @@ class _Use:
     began_empty: bool
     inherited: bool  # It began with the state that another node had left.
     steps: int = 0
-    depth: int = 0  # A subclass's step may call that of its base class.
+    depth: int = 0  # A subclass's step may call the step of its base class.
 
 
 class OptimizerWatch:
