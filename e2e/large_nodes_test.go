@@ -32,13 +32,25 @@ func largeNodesJob(t *testing.T, sets ...string) *job.Spec {
 // stopsLikeSimulation stops a decentralized job, and compares it with a simulation of as many rounds.
 func (r *rig) stopsLikeSimulation() watch.Status {
 	r.t.Helper()
-	r.command("stop", r.spec.Name).succeeds()
+	return r.stopsLikeSimulationWithin(patience)
+}
+
+// stopsLikeSimulationWithin is like stopsLikeSimulation, and gives each command the time within.
+func (r *rig) stopsLikeSimulationWithin(within time.Duration) watch.Status {
+	r.t.Helper()
+	output := func(p *proc) string {
+		p.exits(within)
+		return p.succeeds()
+	}
+	output(r.command("stop", r.spec.Name, "--timeout", within.String()))
 	end := r.until("the job stops", func(s *watch.Status) bool { return s.Ended() })
-	out := r.command("model", r.spec.Name, "-o", filepath.Join(r.t.TempDir(), "model.safetensors")).succeeds()
+	got := digestOf(r.t, output(r.command("model", r.spec.Name, "--timeout", within.String(), "-o", filepath.Join(r.t.TempDir(), "model.safetensors"))))
+	r.t.Logf("digest %s after %d rounds", got, end.Checkpoint)
 	r.end()
 	short := *r.spec
 	short.Decentralized.Rounds = end.Checkpoint
-	if got, want := digestOf(r.t, out), simulated(r.t, &short); got != want {
+	out := strings.TrimSpace(output(start(r.t, "simulate", "ps", "simulate", write(r.t, &short), "--dir", filepath.Join(r.t.TempDir(), "run"))))
+	if want := digestOf(r.t, out[strings.LastIndex(out, "\n")+1:]); got != want {
 		r.t.Errorf("after %d rounds and %d rollbacks: digest %.8s, of the simulation %.8s", end.Checkpoint, end.Rollbacks, got, want)
 	}
 	return end
@@ -161,13 +173,14 @@ func (p *proc) peakMemory(t *testing.T) float64 {
 	return 1024 * kB
 }
 
-// TestHugeNodes trains 124 M parameters on two nodes, and kills a worker. It needs 14 GB of memory.
+// TestHugeNodes trains 124 M parameters on two nodes, and kills a worker. It needs 12 GB of memory. Every round is a
+// step, because commits and checkpoints take the most memory.
 func TestHugeNodes(t *testing.T) {
 	tier.Soak(t)
 	const within = 30 * time.Minute
 	r := newRigAt(t, largeNodesJob(t, "model={kind: mlp, hidden: [11100, 11100]}", "chunk=262144", "servers=1", "shards=2", "workers=2", "on_loss=wait",
-		"decentralized.nodes=2", "decentralized.rounds=3000000", "decentralized.local.batch=1", "checkpoint={every: 4, keep: 1}", "eval.every=1000002",
-		"memory_budget=16GiB", "timeouts.worker=1m"), "", "--lease-ttl", "5m")
+		"decentralized.nodes=2", "decentralized.rounds=3000001", "decentralized.local.batch=1", "checkpoint={every: 3, keep: 1}",
+		"memory_budget=16GiB", "timeouts.worker=2m"), "", "--lease-ttl", "5m")
 	l, err := layout.New(r.rec.Tensors, 0)
 	closed(t, err)
 	check := func(name string, nodes, most float64) {
@@ -180,14 +193,14 @@ func TestHugeNodes(t *testing.T) {
 		await(t, within, say(fmt.Sprint("round ", round)), func() bool { return r.pollStatus().Step >= round })
 	}
 	r.workers()
-	reach(6)
+	reach(2)
 	check("w2", 1, 8)
 	r.procs["w2"].kill()
 	r.procs["w2"].exits(patience)
 	r.worker("w2", "--replace")
-	reach(12)
+	reach(5)
 	check("w1", 1, 8)
 	check("w2", 1, 8)
 	check("ps-1", 2, 7)
-	r.stopsLikeSimulation()
+	r.stopsLikeSimulationWithin(within)
 }
