@@ -117,7 +117,7 @@ func (a *audit) copies(d *ledger.Decision) {
 	w := a.w
 	disturbed := func(n *serverNode) bool {
 		s := n.live()
-		return s == nil || n.starts > 1 || s.leaving || max(s.mute, s.deaf, s.paused) > 0
+		return s == nil || n.starts > 1 || s.leaving || s.unfitLately() || max(s.mute, s.deaf, s.paused) > 0
 	}
 	if d.Single || len(w.auth.led.Servers) < roster.Copies || w.counts.Leads+w.counts.CoordRestarts > 0 || slices.ContainsFunc(w.servers, disturbed) {
 		return

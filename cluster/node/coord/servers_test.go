@@ -83,6 +83,22 @@ func TestSecondCopy(t *testing.T) {
 	}
 }
 
+// An unfit server takes no copies, so a checkpoint does not wait for it. The status names that server.
+func TestNoCopyOnAnUnfitServer(t *testing.T) {
+	o := running(t, func(c *Config) { c.Copies = true })
+	o.saved(10)
+	both := roster.Beat{Server: ps1, Files: files(10, 0, 1)}
+	other := roster.Beat{Server: ps2, Files: files(10, 1)}
+	if o.serve(time.Second, both, other); o.last().Kind == ledger.Checkpoint {
+		t.Fatal("recorded without a copy on a fit server")
+	}
+	other.Flags, other.Trouble = roster.Unfit, "its disk hangs"
+	o.serve(time.Second, both, other)
+	if s := o.c.Status(o.now); s.Checkpoint != 10 || !strings.Contains(s.Verdict().Text, "its disk hangs") {
+		t.Errorf("checkpoint %d: %+v", s.Checkpoint, s.Verdict())
+	}
+}
+
 // A job that is asked to stop while it moves stays stopped, on the other server.
 func TestStopWhileMoving(t *testing.T) {
 	o := running(t, nil)
