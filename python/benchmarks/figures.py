@@ -3,7 +3,7 @@
     python python/benchmarks/figures.py [--trial] [ROW ...]
 
 Each finished turn is kept in runs/, so the same command continues after an interruption or a failed row, as long as
-the code is the same. Named rows are measured anew, and no others. The data file changes only when all rows are complete.
+the code is the same. If rows are named, only those are repeated. The data file changes only when all rows are complete.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from figures_rows import ROWS, Row
 
 ROOT = Path(__file__).resolve().parents[2]
 IDLE_SHARE, IDLE_PATIENCE = 0.1, 600  # the busy share of an idle machine's processors; the seconds to wait for that
-# A change of these files keeps the finished rows. A row whose command has changed is measured anew.
+# A change of these files keeps the finished rows. A row whose command has changed is measured again.
 NOT_MEASURED = ["docs", "*.md", "python/benchmarks/figures_rows.py"]
 
 

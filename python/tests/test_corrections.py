@@ -200,7 +200,7 @@ class Corrections(InFolder):
         for strategy, make_client, text in (
             *((s, clients(on_a_copy), f"{s} works on the steps of a torch optimizer, and train took none") for s in STRATEGIES),
             ("SCAFFOLD", Regression, "a Regression does not show its model"),
-            ("SCAFFOLD", clients(sparse), "that of 0.weight is sparse"),
+            ("SCAFFOLD", clients(sparse), "0.weight has a sparse one"),
             ("FedDyn", clients(searching), "line_search_fn=None"),
             ("FedNova", clients(unequal), "one number of steps"),
             ("FedNova", clients(make_optimizer=torch.optim.Adam), "train uses Adam"),

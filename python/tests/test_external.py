@@ -311,7 +311,7 @@ class External(WithFaults):
         for thread in threads:
             thread.join()
         self.assertEqual(weights(models[1]), weights(models[2]))
-        self.assertEqual(len(self.said("other values of rare.bias than that of the leading process")), 1, self.warnings)
+        self.assertEqual(len(self.said("other values of rare.bias in this process than in the leading one")), 1, self.warnings)
 
     def test_state_that_cannot_travel(self):
         def make(model):

@@ -8,7 +8,7 @@ from typing import Any, BinaryIO
 
 import numpy as np
 
-ALIGNMENT = 64  # Vector instructions may round differently at another alignment, so a copy keeps that of its original.
+ALIGNMENT = 64  # Vector instructions may round differently at another alignment, so a copy keeps its alignment.
 LARGE = 1 << 14  # A tensor of fewer bytes gets memory of its own, which torch can resize.
 
 

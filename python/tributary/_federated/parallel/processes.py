@@ -153,7 +153,7 @@ class _Process:
         try:
             return self.pipe.recv_bytes()
         except (EOFError, OSError):
-            self.wait_until(time.monotonic() + EXIT_SECONDS)  # Its status should not be that of our signal.
+            self.wait_until(time.monotonic() + EXIT_SECONDS)  # Our signal should not replace its own status.
             return None
 
     def wait_until(self, deadline: float) -> None:
