@@ -33,7 +33,11 @@ func TestFigures(t *testing.T) {
 		if strings.HasPrefix(page, "reference/") {
 			continue
 		}
-		for f := range figures(all[page]) {
+		text := all[page]
+		if page != "benchmarks.md" { // Generated copies of its figures cannot go out of date.
+			text = measuredPart.ReplaceAllString(text, "")
+		}
+		for f := range figures(text) {
 			where[f] = append(where[f], page)
 		}
 	}

@@ -186,8 +186,7 @@ func TestConformanceUnderKills(t *testing.T) {
 	}, nil)
 }
 
-// TestBrokerFigures logs how long the write of a decision takes, for docs/benchmarks.md. It judges
-// no time.
+// TestBrokerFigures logs how long the write of a decision takes. It judges no time.
 func TestBrokerFigures(t *testing.T) {
 	tier.Long(t)
 	took := map[string][]time.Duration{}

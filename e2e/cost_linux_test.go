@@ -93,7 +93,7 @@ func (r *rig) runToEnd(s *job.Spec, want watch.State) {
 }
 
 // TestIdleCost logs the broker's traffic and the CPU time of three idle servers, without jobs and with many stopped and
-// finished ones, for docs/benchmarks.md. The two clusters are measured at the same time. It judges no time.
+// finished ones. The two clusters are measured at the same time. It judges no time.
 func TestIdleCost(t *testing.T) {
 	tier.Long(t)
 	const atOnce = 10
@@ -143,8 +143,8 @@ func TestIdleCost(t *testing.T) {
 	t.Logf("RESULT servers: %.2f %% of a core without jobs, %.2f %% with; ratio %.2f", 100*cpu[0], 100*cpu[1], cpu[1]/cpu[0])
 }
 
-// TestCostPerShard logs the servers' CPU time per shard and step for a job with 40 ranks, on 3 servers and on 30, for
-// docs/benchmarks.md. Every server has one shard of the same size. It judges no time.
+// TestCostPerShard logs the servers' CPU time per shard and step for a job with 40 ranks, on 3 servers and on 30.
+// Every server has one shard of the same size. It judges no time.
 func TestCostPerShard(t *testing.T) {
 	tier.Long(t)
 	const perShard = 4096

@@ -43,7 +43,7 @@ func (r *rig) drained(command string, rate float64) (peak int) {
 	return peak
 }
 
-// TestExportFigures prints the figures on exports in docs/reference/part-benchmarks.md, and checks those of memory.
+// TestExportFigures prints figures on exports, and checks those of memory.
 func TestExportFigures(t *testing.T) {
 	tier.Long(t)
 	trained := func(t *testing.T, params int, sets ...string) *rig {

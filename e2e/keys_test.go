@@ -201,7 +201,7 @@ func oneBroker(t *testing.T) (*keyed, []string) {
 }
 
 // TestRevokeWhileTraining: a site is revoked while it trains over a direct connection. Its ranks move, and a second
-// process with its file, which never gives up, receives nothing more. The log has the figures for docs/benchmarks.md.
+// process with its file, which never gives up, receives nothing more. The log has the times.
 // TestUnconfirmed in comm/direct checks the limit of 20 s in virtual time.
 func TestRevokeWhileTraining(t *testing.T) {
 	tier.Long(t)

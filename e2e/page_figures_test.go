@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// TestPageFigures measures what looking costs, for docs/benchmarks.md: `make bench-page`.
+// TestPageFigures measures what looking costs: `make bench-page`.
 // It judges nothing, for machines are noisy.
 func TestPageFigures(t *testing.T) {
 	if os.Getenv("TRIBUTARY_FIGURES") != "1" {

@@ -1,4 +1,4 @@
-"""Measures federated Python clients, for docs/reference/part-benchmarks.md: `make bench-clients`.
+"""Measures federated Python clients: `make bench-clients`.
 
 broker:   CPU time per round and peak memory of the broker and the server, for 4 clients that do not train and 10 M parameters,
           all through the broker. The baseline is 4 workers of `tributary.join` with `recompute=False`. It needs Linux.

@@ -23,10 +23,10 @@ bench-instructions: ## the instructions of one step of the built-in job; needs v
 bench-muon: build ## a server's CPU time for a whole Muon step, against torch's iteration; TURNS=3
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_muon.py --turns $(TURNS)
 
-bench-page: ## what looking at a run costs, for docs/benchmarks.md; needs chromium
+bench-page: ## what looking at a run costs; needs chromium
 	TRIBUTARY_BROWSER=1 TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestPageFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
 
-bench-python: build ## Python workers against Go's, for docs/benchmarks.md
+bench-python: build ## Python workers against Go's
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_memory.py
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench.py
 
@@ -72,7 +72,7 @@ bench-round: build ## memory and CPU time of a simulated round of ResNet-18 clie
 bench-processes: build ## simulate(processes=8) with clients that sleep, against a plain process pool; needs cloudpickle
 	TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_processes.py
 
-bench-start: build ## time to the first step: tributary run against torchrun with DDP, for docs/benchmarks.md; TURNS=3
+bench-start: build ## time to the first step: tributary run against torchrun with DDP; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
 bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretrained model, for docs/reference/method-benchmarks.md; needs a current torch
@@ -81,16 +81,16 @@ bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretra
 bench-diloco: build ## the experiments and DiLoCo figures of docs/reference/method-benchmarks.md; SIZE=reduced
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco.py --size $(or $(SIZE),full)
 
-bench-step: ## the table of docs/benchmarks.md: whole steps, separate processes in turns; JSON=1, TURNS=3
+bench-step: ## whole steps, separate processes in turns; JSON=1, TURNS=3
 	$(GO) run ./cmd/ps bench step --params 1,10,25 --runs $(TURNS) $(LINES)
 
 bench-transport: ## tensors over every way between two processes, beside plain frames over TCP; JSON=1, TURNS=3
 	$(GO) run ./cmd/ps bench transport --turns $(TURNS) $(LINES)
 
-bench-scale: ## many workers, for docs/reference/cluster-benchmarks.md
-	$(GO) run ./cmd/ps bench scale --out docs
+bench-scale: ## many workers; draws its plots in runs
+	mkdir -p runs && $(GO) run ./cmd/ps bench scale --out runs
 
-bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/benchmarks.md
+bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/reference/method-benchmarks.md
 	$(GO) run ./cmd/ps bench encodings
 
 bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1, TURNS=3

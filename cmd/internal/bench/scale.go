@@ -14,7 +14,7 @@ import (
 )
 
 // benchScaleCmd measures how throughput, latency and memory scale with the number of workers and parameters, and what
-// happens when shards are slow. It draws the plots of docs/reference/cluster-benchmarks.md.
+// happens when shards are slow. It can also draw plots of them.
 type benchScaleCmd struct {
 	Workers []int     `help:"Worker counts to measure; each worker has its own connections." default:"1,10,50,200,1000"`
 	Small   float64   `help:"Model size for the --workers series, in millions of parameters." default:"0.01"`

@@ -1,0 +1,168 @@
+package docs
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"tributary/internal/pagetest"
+)
+
+// measuredPart matches a part of a page that is written from figures.json, and captures its name.
+var measuredPart = regexp.MustCompile(`(?s)<!--figures:(\w+)-->\n.*?<!--end-->`)
+
+// The measured tables are those of figures.json. After `make figures`, run this test with -update.
+func TestBenchmarkTables(t *testing.T) {
+	m := readMeasurements(t)
+	for page, parts := range map[string]map[string]string{
+		"../README.md": {"headline": m.headline()},
+		"benchmarks.md": {
+			"system": m.system(), "steps": m.steps(), "machines": m.machines(), "links": m.links(),
+			"losses": m.losses(), "memory": m.memory(),
+		},
+	} {
+		text := measuredPart.ReplaceAllStringFunc(read(t, page), func(old string) string {
+			name := measuredPart.FindStringSubmatch(old)[1]
+			part, ok := parts[name]
+			if !ok {
+				t.Fatalf("%s has an unknown or repeated part figures:%s", page, name)
+			}
+			delete(parts, name)
+			return fmt.Sprintf("<!--figures:%s-->\n%s\n<!--end-->", name, part)
+		})
+		for name := range parts {
+			t.Errorf("%s lacks the part figures:%s", page, name)
+		}
+		pagetest.Keep(t, page, text)
+	}
+}
+
+func TestBenchmarksLength(t *testing.T) {
+	const limit = 2500
+	if words := len(strings.Fields(read(t, "benchmarks.md"))); words > limit {
+		t.Errorf("benchmarks.md has %d words, want at most %d", words, limit)
+	}
+}
+
+// table is a table in Markdown.
+type table struct{ strings.Builder }
+
+// newTable starts a table whose first columns hold text, and whose others hold figures.
+func newTable(textColumns int, heads ...string) *table {
+	t := &table{}
+	rules := slices.Concat(slices.Repeat([]string{"---"}, textColumns), slices.Repeat([]string{"---:"}, len(heads)-textColumns))
+	fmt.Fprintf(t, "| %s |\n| %s |\n", strings.Join(heads, " | "), strings.Join(rules, " | "))
+	return t
+}
+
+func (t *table) add(cells ...any) {
+	for _, cell := range cells {
+		fmt.Fprintf(t, "| %v ", cell)
+	}
+	t.WriteString("|\n")
+}
+
+func (m *measurements) system() string {
+	return fmt.Sprintf("Version %s was measured with torch %s, on Linux with %d GiB and %d cores of this processor:\n%s. "+
+		"Before each run, the cores were at most %.0f %% busy.\n", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest())
+}
+
+func (m *measurements) headline() string {
+	t := newTable(1, "version "+m.Version, "Tributary", "DDP over gloo")
+	step := func(what, row, ours, baseline string) {
+		t.add(what+", "+m.model(row), m.values(row, ours+" step"), m.values(row, baseline+" step"))
+	}
+	step("seconds per step: 4 machines of 4 processes", "machines:4x4", "4x4", "ddp")
+	step("seconds per step: 4 machines of one process, with a backward pass", "machines:overlap", "overlap", "ddp")
+	step("seconds per step: two sites, top-k against PowerSGD", "links:topk", "topk", "ddp-powersgd")
+	t.add(fmt.Sprintf("share of DDP's failure-free speed if a machine fails every %g minutes, against elastic torchrun; both save every 30 s; %s",
+		m.setting("losses", "period")/60, m.model("losses")), m.keptSpeed("spot:default"), m.keptSpeed(fairTorchrun))
+	t.add("the same with `replicas: 2`", m.keptSpeed("spot:replicas"), m.keptSpeed(fairTorchrun))
+	return t.String()
+}
+
+func (m *measurements) steps() string {
+	t := newTable(2, "parameters, workers", "connection", "runs", "ms per step", "speed, bare = 1")
+	for _, size := range [][2]string{{"steps:1M", "1 M, 1"}, {"steps:25M", "25 M, 2"}} {
+		bare := m.values(size[0], "bare step")
+		for _, way := range [][2]string{{"bare", "bare"}, {"shared", "shared memory"}, {"tcp", "TCP"}, {"tls", "TLS"}, {"off", "broker"}} {
+			ours := m.values(size[0], way[0]+" step")
+			t.add(size[1], way[1], len(ours), ours, bare.over(ours))
+		}
+	}
+	return t.String()
+}
+
+func (m *measurements) machines() string {
+	t := newTable(2, "row", "setting", "runs", "step, s", "DDP, s", "speed, DDP = 1", "models on the busiest link", "with DDP")
+	add := func(first, name, setting string) {
+		row := "machines:" + first
+		if name == first {
+			setting += "; " + m.model(row)
+		}
+		ours, ddp := m.values(row, name+" step"), m.values(row, "ddp step")
+		t.add("`"+name+"`", setting, len(ours), ours, ddp, ddp.over(ours), m.values(row, name+" busiest"), m.values(row, "ddp busiest"))
+	}
+	add("4x4", "4x4", "4 machines of 4 processes")
+	add("4x4", "4x4+4", "the same, and 4 machines that only serve")
+	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
+	add("overlap", "clip", "the same, and `clip=` shortens every gradient")
+	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](reference/nodes.md)")
+	return t.String()
+}
+
+func (m *measurements) links() string {
+	t := newTable(2, "Tributary", "baseline over gloo", "runs", "step, s", "baseline, s", "speed, baseline = 1")
+	add := func(name, what, baselineName, baselineWhat string) {
+		ours, baseline := m.values("links:"+name, name+" step"), m.values("links:"+name, baselineName+" step")
+		t.add("`"+name+"`: "+what, "`"+baselineName+"`: "+baselineWhat, len(ours), ours, baseline, baseline.over(ours))
+	}
+	add("f32", "no compression", "ddp", "no compression")
+	add("topk", "top-k, with pulls in `bf16`", "ddp-powersgd", "PowerSGD of rank 4")
+	add("diloco", "`int4`, every 30 steps", "local-sgd", "averages in float16, every 30 steps")
+	const row = "links:f32"
+	return fmt.Sprintf("A step has %s, a round trip of %g ms, and %g s of compute.\n\n%s",
+		m.model(row), 1000*m.setting(row, "round_trip"), m.setting(row, "compute"), t)
+}
+
+// fairTorchrun is the variant in which torchrun saves as often as Tributary does by default.
+const fairTorchrun = "spot:torchrun-30s"
+
+// keptSpeed returns a variant's speed under losses, as a share of torchrun's speed without them. A share of the
+// variant's own calm speed would hide what replicas and checkpoints cost.
+func (m *measurements) keptSpeed(variant string) string {
+	calm := m.values("losses", fairTorchrun+" calm step").mean() / m.values("losses", variant+" calm step").mean()
+	shares := m.values("losses", variant+" share").times(calm)
+	return shares.around(shares.mean(), 2)
+}
+
+func (m *measurements) losses() string {
+	t := newTable(2, "row", "setting", "calm step, s", "share of its own calm speed", "share of DDP's calm speed", "pause, s", "repeated work, s")
+	add := func(variant, setting string) {
+		mean := func(quantity string, decimals int) string {
+			s := m.values("losses", variant+" "+quantity)
+			return s.around(s.mean(), decimals)
+		}
+		t.add("`"+variant+"`", setting, mean("calm step", 2), mean("share", 2), m.keptSpeed(variant), mean("pause", 0), mean("repeated", 0))
+	}
+	add("spot:default", "the defaults of `--machines`, which save about every 30 s")
+	add("spot:replicas", "the same with `replicas: 2`")
+	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
+	setting := func(name string) float64 { return m.setting("losses", name) }
+	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
+		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s",
+		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t)
+}
+
+func (m *measurements) memory() string {
+	t := newTable(1, "bytes per parameter", "runs", "measured", "`tributary explain`")
+	add := func(process, what string) {
+		peak := m.values("memory:124M", process+" peak")
+		t.add(what, len(peak), peak, m.values("memory:124M", process+" estimate"))
+	}
+	add("server", "server, under a `--capacity` of 22")
+	add("worker", "worker, including the 8 that it maps from the server")
+	return t.String()
+}
