@@ -32,7 +32,7 @@ var generated = []string{
 
 // The manual stays short. The hand-written reference counts too, so that moving text there makes no room.
 func TestManualLength(t *testing.T) {
-	const limit, tutorialLimit = 69000, 1000
+	const limit = 65500
 	counted := manual(t)
 	for page, text := range pages(t) {
 		name, isReference := strings.CutPrefix(strings.TrimSuffix(page, ".md"), "reference/")
@@ -47,8 +47,11 @@ func TestManualLength(t *testing.T) {
 	if words < limit/2 || words > limit {
 		t.Errorf("the guides and the hand-written reference have %d words, want %d to %d: remove what they say twice", words, limit/2, limit)
 	}
-	if words := len(strings.Fields(read(t, "tutorial.md"))); words > tutorialLimit {
-		t.Errorf("the tutorial has %d words, want at most %d", words, tutorialLimit)
+	t.Logf("%d words", words)
+	for page, limit := range map[string]int{"../README.md": 1200, "tutorial.md": 1000} {
+		if words := len(strings.Fields(counted[page])); words > limit {
+			t.Errorf("%s has %d words, want at most %d", page, words, limit)
+		}
 	}
 }
 
