@@ -72,6 +72,11 @@ bench-round: build ## memory and CPU time of a simulated round of ResNet-18 clie
 bench-processes: build ## simulate(processes=8) with clients that sleep, against a plain process pool; needs cloudpickle
 	TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_processes.py
 
+.PHONY: bench-external
+bench-external: TURNS = 3
+bench-external: build ## time and traffic of rule="external" on slow links, beside the servers' AdamW and DDP; needs root and make python-current
+	TRIBUTARY_PS=$(CURDIR)/bin/ps TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_external.py --turns $(TURNS)
+
 bench-start: build ## time to the first step: tributary run against torchrun with DDP; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
