@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 import unittest
 from unittest import mock
 
@@ -190,6 +191,16 @@ time.sleep(600)
         for _ in range(2):  # the second would wait for the first one's rank
             with self.assertRaises(KeyError):
                 fails()
+
+    def test_close_waits_for_the_last_warnings(self):
+        def late(stderr, last):
+            with stderr:
+                stderr.read()
+            time.sleep(0.2)  # A busy machine delays the thread like this.
+            tributary.worker.log.warning("the last warning")
+
+        with mock.patch("tributary.worker._listen", late), self.assertLogs("tributary", "WARNING"):
+            tributary.worker.Worker().close()
 
     def test_worker_dies(self):
         s = self.join("dies", {"w": np.zeros(2)}, rule="sgd", lr=0.1, steps=5)
