@@ -58,7 +58,9 @@ long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 long-cluster: ## brokers, connections and servers
 	$(LONG_TEST) ./cluster/... ./comm/...
 
-long-commands: ## commands, examples, and the advice in messages
+long-commands: ## commands, examples, the advice in messages, and the builds for other systems
+	GOOS=windows $(PLAIN) build ./...
+	GOOS=darwin GOARCH=arm64 $(PLAIN) build ./...
 	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
 
 long-libraries: ## the packages that no other stage has

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/gofrs/flock"
 )
@@ -42,7 +41,7 @@ func (c *Cmd) takeName() lastingName {
 func takeGuestName(command string) lastingName {
 	for n := 1; ; n++ {
 		path := filepath.Join(os.TempDir(), fmt.Sprintf("tributary-%d-%08x-%d.name", os.Getuid(), crc32.ChecksumIEEE([]byte(command)), n))
-		lock := flock.New(path, flock.SetFlag(os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW))
+		lock := flock.New(path, flock.SetFlag(os.O_CREATE|os.O_RDWR|noFollow))
 		free, err := lock.TryLock()
 		if err != nil {
 			return lastingName{text: newName(), unstored: err}
