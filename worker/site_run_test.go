@@ -10,10 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
 
+	"tributary/comm"
+	"tributary/comm/wire"
 	"tributary/fedopt"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -160,5 +163,48 @@ func TestClientsPullOnlyWhenInvited(t *testing.T) {
 		if r.Wire.BytesIn != r.Pushed*3*4 {
 			t.Errorf("client %d trained in %d rounds and received %d bytes", r.Client, r.Pushed, r.Wire.BytesIn)
 		}
+	}
+}
+
+// neverAdmitted turns a site's join requests into requests for the job's decisions. The site then learns of the job's
+// end inside Join, as it otherwise does only if the decisions are faster than its goroutine.
+type neverAdmitted struct{ comm.Conn }
+
+func (c neverAdmitted) Publish(subject string, h *wire.Header, payload []byte) error {
+	changed := *h
+	if h.Kind == wire.Join {
+		changed.Kind = wire.AskNews
+		changed.Seq = 1
+		changed.Text = ""
+	}
+	return c.Conn.Publish(subject, &changed, payload)
+}
+
+func TestLateSiteIsWarnedWheneverItLearnsOfTheEnd(t *testing.T) {
+	t.Parallel()
+	spec := must(jobfile.Parse([]byte(tensorsJob + "federated: {clients: 1, rounds: 2, min_available_nodes: 1}")))
+	c := must(local.Start(t.Context(), local.Options{Dir: t.TempDir()}))
+	defer c.Close()
+	must(c.Submit(t.Context(), must(worker.NewRecord(spec))))
+	warningsOf := func(name string, conn comm.Conn) string {
+		defer conn.Close()
+		var log strings.Builder
+		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		o := worker.Options{Data: conn, Job: spec.Name, Name: name, Logger: logger}
+		if res := must(worker.RunSite(t.Context(), worker.SiteOptions{Options: o, Open: adder{}.open})); res.Ended != watch.Finished {
+			t.Errorf("%s ends with %q", name, res.Ended)
+		}
+		return log.String()
+	}
+	if got := warningsOf("early", c.Connect("early")); got != "" {
+		t.Errorf("the site that trained is warned: %s", got)
+	}
+	for name, conn := range map[string]comm.Conn{"late": c.Connect("late"), "later": neverAdmitted{c.Connect("later")}} {
+		if got := warningsOf(name, conn); !strings.Contains(got, "ended before this site registered") || !strings.Contains(got, "1 of 1 sites") {
+			t.Errorf("the site %s gets the warnings %q", name, got)
+		}
+	}
+	if got := warningsOf("early", neverAdmitted{c.Connect("again")}); got != "" {
+		t.Errorf("the site that trained is warned after a restart: %s", got)
 	}
 }
