@@ -33,8 +33,19 @@ func (w *watcher) watchAwaited(ctx context.Context) {
 // joined it may still be awaited from an earlier launch.
 func (w *watcher) checkAwaitedAtEnd(ctx context.Context) {
 	othersTrain := w.l.cmd.joins() || w.l.cmd.list != nil // Otherwise the jobs are stopped next.
-	if othersTrain && w.any(func(s processState) bool { return s.failure != nil }) {
-		_ = w.checkAwaited(ctx, append(w.waitingJobs(), w.l.cmd.Job)) // A cluster that does not answer stops no job either.
+	if !othersTrain || !w.any(func(s processState) bool { return s.failure != nil }) {
+		return
+	}
+	if err := w.checkAwaited(ctx, append(w.waitingJobs(), w.l.cmd.Job)); err != nil {
+		w.warnOfUnchecked(err)
+	}
+}
+
+// warnOfUnchecked warns that jobs with on_loss: wait may wait for a failed process, because err prevented their check.
+func (w *watcher) warnOfUnchecked(err error) {
+	for _, name := range slices.Sorted(slices.Values(w.waitingJobs())) {
+		w.l.out.say("warning: job %q has on_loss: wait and may wait for a process that has failed here, but its state cannot be read: %v; "+
+			"when the cluster answers, repeat this command to bring that process back", name, err)
 	}
 }
 

@@ -1,13 +1,16 @@
 package launch
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"tributary/cluster/authority"
 	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/proc"
 )
 
@@ -68,5 +71,25 @@ func TestAnHourOfTrainingGivesRestartsBack(t *testing.T) {
 	old, young := &process{joinedAt: time.Now().Add(-time.Hour)}, &process{joinedAt: time.Now()}
 	if !byDefault.forgives(old) || byDefault.forgives(young) || byDefault.forgives(&process{}) || given.forgives(old) {
 		t.Error("want new restarts only after an hour of training, and only without --max-restarts")
+	}
+}
+
+// silentStore is a coordination store that cannot be listed.
+type silentStore struct{ authority.Authority }
+
+func (silentStore) List(context.Context, string) ([]authority.Entry, error) {
+	return nil, errors.New("no responders")
+}
+
+func TestFailedLastCheckOfAWaitingJobIsReported(t *testing.T) {
+	for _, workers := range []map[string]string{{"j": "a-0"}, nil} {
+		w, out := watcherOf(t, processState{ended: true, failure: errors.New("crash"), workers: workers})
+		w.l.cmd.list = machines.List{}
+		w.l.cluster.auth = silentStore{}
+		w.checkAwaitedAtEnd(t.Context())
+		warned := strings.Contains(out.String(), "no responders") && strings.Contains(out.String(), `job "j" has on_loss: wait`)
+		if warned != (workers != nil) {
+			t.Errorf("with the waiting jobs %v, the launcher says %q", workers, out)
+		}
 	}
 }
