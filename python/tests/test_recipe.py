@@ -96,15 +96,21 @@ class Recipe(Jobs):
             self.assertEqual(len(lines), count)
 
     def test_rates_are_those_of_the_first_step(self):
-        model = network()
-        inner = torch.optim.SGD([{"params": model[0].parameters(), "lr": 0.4}, {"params": model[2].parameters()}], lr=0.1)
-        torch.optim.lr_scheduler.LinearLR(inner, 0.25)
-        opt = tributary.wrap(model, inner, "rates", steps=1, nats=self.cluster.nats)
-        self.addCleanup(opt.close)
-        with recipes() as lines:
-            for x, _ in opt.loader(numbered(4), 4, seed=0):
-                self.turn(opt, model, x)
-        self.assertEqual(lines, ["a step has 4 examples (1 rank, 1 batch of 4); 1 step is 1 epoch; the first rates are 0.025 and 0.1"])
+        def warm_up(optimizer):
+            return torch.optim.lr_scheduler.LinearLR(optimizer, 0.25)
+
+        for i, options in enumerate([{}, {"rule": "external"}, {"schedule": warm_up}, {"rule": "external", "schedule": warm_up}]):
+            model = network()
+            inner = torch.optim.SGD([{"params": model[0].parameters(), "lr": 0.4}, {"params": model[2].parameters()}], lr=0.1)
+            if "schedule" not in options:
+                warm_up(inner)
+            opt = tributary.wrap(model, inner, f"rates-{i}", steps=1, nats=self.cluster.nats, **options)
+            self.addCleanup(opt.close)
+            with recipes() as lines:
+                for x, _ in opt.loader(numbered(4), 4, seed=0):
+                    self.turn(opt, model, x)
+            want = "a step has 4 examples (1 rank, 1 batch of 4); 1 step is 1 epoch; the first rates are 0.025 and 0.1"
+            self.assertEqual(lines, [want], options)
 
     def test_diloco(self):
         """Its inner optimizer is no outsider either."""

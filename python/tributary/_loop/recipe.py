@@ -52,8 +52,7 @@ class Recipe:
         if not self.is_due:
             return
         member = self._member
-        of_job = self._rates.for_push or self._due.lr
-        rates = [of_job[i] for i in self._rate_of if i < len(of_job)]
+        rates = self._rates.of_step(self._rate_of)
         known = rates if self._has_rate or any(rates) else []  # A warm-up may begin at 0, and some rules have no rate.
         self._line = describe(
             member.ranks, member.site.size, member.steps, self._data, known, member.kind.checks_changes
