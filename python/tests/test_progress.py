@@ -93,6 +93,28 @@ class Line(InFolder):
         self.assertEqual(sorted(set(re.findall(r"round (\d)/6", self.shown(rounds=6)))), ["4", "5", "6"])
         self.assertEqual(self.shown(rounds=6), "")
 
+    def test_a_round_of_late_updates_counts(self):
+        latency = {"median": "10s", "spread": 0.1, "jitter": 0.1}
+        job = dict(rounds=6, strategy="FedBuff", federated={"clients": 12, "fraction_train": 0.2, "latency": latency})
+        output = self.shown(**job)
+        counted = [one for one in self.simulate(**job).rounds[-1]["clients"] if one["outcome"] == "counted"]
+        self.assertTrue(all(one.get("asked", 6) < 6 for one in counted), counted)
+        self.assertRegex(output, r"\rround 6/6, .* left")
+        self.assertRegex(screen(output)[0], "^round 6/6, ")
+
+    def test_a_round_without_clients_counts(self):
+        terminal = Terminal()
+        line = progress.Progress(progress.StatusLine(terminal))
+        line.note({"method": "fit", "round": 1, "rounds": 2})
+        for number in 1, 2:
+            line.note({"method": "round", "result": {"round": number, "loss": 0, "privacy": {}}})
+        line.finish()
+        self.assertRegex(screen(terminal.getvalue())[0], "^round 2/2, took")
+
+    def test_a_loss_that_nobody_has_reported_is_not_shown(self):
+        with mock.patch.object(Client, "fit", lambda self, arrays, config: (arrays, 1, {})):
+            self.assertRegex(screen(self.shown())[0], "^round 3/3, took")
+
     def test_a_short_run_shows_nothing(self):
         with mock.patch.object(progress, "QUIET_SECONDS", 3600):
             self.assertEqual(self.shown(), "")
@@ -112,6 +134,12 @@ class Line(InFolder):
         terminal = Terminal()
         self.log_to(terminal)
         self.assertEqual(self.shown(terminal), "".join(f"round {n}: loss 0.25\n" for n in (1, 2, 3)))
+
+    def test_the_log_of_a_private_run_has_no_loss(self):
+        terminal = Terminal()
+        self.log_to(terminal)
+        output = self.shown(terminal, privacy={"clip": 1, "epsilon": 8, "delta": 1e-3})
+        self.assertEqual(re.findall("^round.*", output, re.MULTILINE), [f"round {n} has ended" for n in (1, 2, 3)])
 
     def test_a_log_in_a_file_does_not(self):
         self.log_to(io.StringIO())

@@ -8,6 +8,8 @@ import threading
 import time
 from typing import Any, Callable, Iterator, Optional
 
+from .round_metrics import has_loss
+
 log = logging.getLogger("tributary")
 
 QUIET_SECONDS = 2.0  # A shorter run shows nothing.
@@ -133,7 +135,7 @@ class Progress:
         if call["method"] == "round":
             self._end_round(call["result"], now)
         elif call["method"] == "fit":
-            self._round = max(self._round, call["round"])
+            self._round = max(self._done + 1, call["round"])  # A late client's call names the round that invited it.
             self._marks = self._marks or [(self._done, now)]
         is_due = now >= (self._began + QUIET_SECONDS if self._drawn is None else self._drawn + REDRAW_SECONDS)
         if self._round and is_due:
@@ -150,9 +152,10 @@ class Progress:
         self._done = result["round"]
         self._ended = now
         self._evaluation = _evaluation(result) or self._evaluation
-        self._loss = [] if "privacy" in result else [f"training loss {result['loss']:.4g}"]
+        self._loss = [f"training loss {result['loss']:.4g}"] if has_loss(result) else []
         if not self._marks:
             return
+        self._round = self._done  # A private round may call no client.
         rounds, since = self._marks[-1]
         self._seconds_per_round = (now - since) / max(self._done - rounds, 1)
         if len(self._marks) == 1:  # The first round loads data and starts processes, so later ones predict better.

@@ -3,6 +3,11 @@
 from typing import Any
 
 
+def has_loss(result: dict[str, Any]) -> bool:
+    """Reports whether a round has a training loss. It is 0 if the round is private, or if no client reported one."""
+    return bool(result["loss"])
+
+
 def with_metrics(rounds: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Returns the rounds with each metric under its name.
 
