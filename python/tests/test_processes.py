@@ -190,6 +190,25 @@ class Copies(Scripts):
         """))
         self.python("main.py")
 
+    def test_a_silenced_log_stays_silent(self):
+        self.script("""
+            import concurrent.futures, multiprocessing
+
+            def update(number, round):
+                logging.getLogger("tributary").warning("a warning")
+                logging.getLogger("tributary").error("an error")
+
+            one_call = {"clients": 1, "min_available_nodes": 1, "min_train_nodes": 1, "rounds": 1}
+            logging.disable(logging.WARNING)
+            simulate(update, processes=1, federated=one_call, dir="disabled")
+            test.assertEqual(said, ["an error"])
+            logging.disable(logging.NOTSET)
+            logging.getLogger("tributary").setLevel(logging.ERROR)
+            with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as executor:
+                simulate(update, executor=executor, federated=one_call, dir="level")
+            test.assertEqual(said, ["an error", "an error"])
+        """)
+
     def test_a_process_has_one_gpu_and_one_thread(self):
         self.script("""
             del os.environ["OMP_NUM_THREADS"]

@@ -91,6 +91,11 @@ class Pool:
         self._calls.worker.notify("return", result=outcome.answer, lane=call["lane"]["index"])
 
     def _log(self, record: logging.LogRecord) -> None:
+        # No other process knows of logging.disable, and those of an executor do not have the script's levels.
+        if record.levelno <= logging.root.manager.disable:
+            return
+        if record.name == log.name and not log.isEnabledFor(record.levelno):
+            return
         if record.name == log.name and record.levelno == logging.WARNING:
             if record.msg in self._warnings:
                 return
