@@ -115,7 +115,7 @@ class Simulated(InFolder):
             for run in tributary.simulate, tributary.run_nodes:
                 with self.subTest(field), self.assertRaisesRegex(tributary.Invalid, f"^{field}: "):
                     run(Regression, **{"name": "bad", "decentralized": RING, **job})
-        for field in "dir", "resume":
+        for field in "dir", "resume", "processes", "executor":
             with self.assertRaisesRegex(tributary.Invalid, f"^{field}: "):
                 tributary.run_nodes(Regression, decentralized=RING, **{field: "x"})
         with mock.patch.object(Worker, "greet", lambda worker: setattr(worker, "protocol", 9)):
@@ -238,6 +238,13 @@ class Launched(Machines):
         self.nodes_script("train(numpy_node)")
         self.assert_simulated(self.run_to_end("--dir", "mine", "fit.py"), numpy_node)
         self.assertTrue((self.dir / "mine").is_dir())
+
+    @long
+    def test_the_launcher_starts_the_processes(self):
+        self.nodes_script("train(numpy_node, processes=2)")
+        self.assertIn("tributary run -n", self.run_to_end("--max-restarts", "0", "fit.py", code=1))
+        self.nodes_script("train(numpy_node)")
+        self.assert_simulated(self.run_to_end("-n", "2", "fit.py"), numpy_node)
 
     @long
     def test_drill(self):
