@@ -92,7 +92,7 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	m = message{Judged: r.mainMeasure(), Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id),
 		About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
 		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status)}
-	if all := r.status.Measures; r.spec.HasRegisteredClients() && len(all) > 0 { // Such clients choose their own metrics; use the first.
+	if all := r.status.Measures; (r.spec.HasRegisteredClients() || r.spec.HasOwnNodes()) && len(all) > 0 { // Such clients choose their own metrics; use the first.
 		m.Judged = all[0].Measure
 	}
 	if !m.Live {

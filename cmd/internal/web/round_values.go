@@ -37,7 +37,7 @@ func roundValues(x *watch.Round) []measure.Value {
 		add(worstAccuracy, x.Worst, x.Worst != 0)
 		add(consensusDistance, x.Distance, true)
 	}
-	add(trainingLoss, x.Loss, x.Privacy == nil) // A private job does not report it.
+	add(trainingLoss, x.Loss, x.Loss != 0) // It is 0 if the round is private, or if no client has reported one.
 	return values
 }
 

@@ -70,15 +70,19 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
 		if json.Unmarshal(line, &x) != nil || x.Round == 0 {
 			return
 		}
-		h.Add("loss", 1, x.Round, 0, x.Loss)
+		if x.Loss != 0 { // It is 0 if the round is private, or if no client has reported one.
+			h.Add("loss", 1, x.Round, 0, x.Loss)
+		}
 		if x.Accuracy > 0 {
 			h.Add("accuracy", 1, x.Round, 0, x.Accuracy)
 		}
+		// The objective, or the user's central evaluation, has its own metric. It comes before those of the clients,
+		// because a history holds only a few curves.
+		if len(x.Measures) > 0 && !spec.HasWorld() && (!spec.OwnWorkers() || spec.CallsClients()) && x.Measures[0].Name != measure.Accuracy.Name {
+			h.Add(x.Measures[0].Name, 1, x.Round, 0, x.Measures[0].Value)
+		}
 		if spec.HasRegisteredClients() || spec.HasOwnNodes() {
 			r.addClientValues(h, &watch.Round{Round: x.Round, Judged: x.Judged, FitMetrics: x.FitMetrics, ClientMetrics: x.ClientMetrics})
-		}
-		if len(x.Measures) > 0 && !spec.HasWorld() && !spec.OwnWorkers() && x.Measures[0].Measure != measure.Accuracy { // The objective has its own metric.
-			h.Add(x.Measures[0].Name, 1, x.Round, 0, x.Measures[0].Value)
 		}
 		c, outcomes := column{Round: x.Round, Clients: []int{}}, []byte{}
 		for _, d := range x.Clients {

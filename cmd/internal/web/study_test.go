@@ -234,6 +234,53 @@ func TestLatestRound(t *testing.T) {
 	}
 }
 
+// streamed returns the first message about a finished simulation of the user's own clients or nodes.
+func streamed(t *testing.T, dir, fields string, rounds ...watch.Round) *message {
+	t.Helper()
+	var lines []byte
+	for _, r := range rounds {
+		line, _ := json.Marshal(r)
+		lines = append(append(lines, line...), '\n')
+	}
+	summary, _ := json.Marshal(rundir.Summary{State: watch.Finished, Step: uint64(len(rounds)), Measures: rounds[len(rounds)-1].Measures})
+	write(t, dir, "run/job.yaml", jobFile(t, "model: {kind: tensors, tensors: [{name: w, shape: [3]}]}, "+fields),
+		"run/rounds.jsonl", string(lines), "run/summary.json", string(summary))
+	return listen(t, t.Context(), serve(t, &Server{Folders: []string{dir}})+"/stream?run=run")()
+}
+
+// A round has the loss 0 if it is private, if no update has counted, or if the clients report no loss. Likewise it has
+// the client accuracy 0 if they report no accuracy. No curve and no table shows these as measurements.
+func TestUnmeasuredRounds(t *testing.T) {
+	dir := t.TempDir()
+	m := streamed(t, dir, "data: {name: local}, federated: {}", watch.Round{Round: 1, Loss: 2}, watch.Round{Round: 2},
+		watch.Round{Round: 3, Judged: &watch.Judged{Judges: 1, ClientLoss: 3}})
+	var curves []string
+	for _, p := range m.News.Patches {
+		curves = append(curves, fmt.Sprint(p.Curve, points(meanCurve{Stretches: p.Stretches})))
+	}
+	if slices.Sort(curves); !slices.Equal(curves, []string{"client_loss[[3 3 3]]", "loss[[2 2 2]]"}) {
+		t.Errorf("the run's page has the curves %q", curves)
+	}
+	s := &Server{Folders: []string{dir}}
+	if got := measure.List(s.list(t.Context())[0].Latest); got != "client loss 3.0000" {
+		t.Errorf("the table has %q", got)
+	}
+	if got := points(compared(t, s, "", "run").Loss["run"]); len(got) != 1 {
+		t.Errorf("the comparison has the losses %v", got)
+	}
+}
+
+// The page of the user's own clients or nodes plots the first metric of their central evaluation.
+func TestCentralMetricOfOwnCode(t *testing.T) {
+	dice := measure.Measure{Name: "dice", Title: "dice"}.Of(0.5)
+	for _, fields := range []string{"data: {name: local}, federated: {}", "data: {name: none}, decentralized: {nodes: 2}"} {
+		m := streamed(t, t.TempDir(), fields, watch.Round{Round: 1, Loss: 2, Measures: []measure.Value{dice}})
+		if m.Judged.Name != dice.Name || !slices.ContainsFunc(m.News.Patches, func(p watch.Patch) bool { return p.Curve == dice.Name }) {
+			t.Errorf("%s: the page plots %q, and has the curves %+v", fields, m.Judged.Name, m.News.Patches)
+		}
+	}
+}
+
 // A job file that changes is read again.
 func TestFileCache(t *testing.T) {
 	var cache fileCache[int]
