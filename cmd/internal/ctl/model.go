@@ -25,6 +25,7 @@ import (
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/measure"
+	"tributary/optim"
 	"tributary/protocol"
 	"tributary/watch"
 	"tributary/worker"
@@ -155,6 +156,9 @@ func (c *ModelCmd) check(rec *job.Record) error {
 		return fmt.Errorf("--since selects rows of embedding tables, and job %q has none: leave it out", rec.Name)
 	case c.Since != nil && c.State:
 		return errors.New("a job cannot start from a file of changed rows: leave out --since or --state")
+	case c.State && rec.Spec.Optimizer.Rule == optim.External:
+		return fmt.Errorf("the optimizer of job %q runs in the workers, and a model file cannot hold its state: "+
+			"leave out --state, or save all state with tributary backup", rec.Name)
 	case c.State && !results.Plain(rec):
 		return fmt.Errorf("the model file of job %q has other tensors than the job trains, so --state does not fit it: tributary backup saves all state", rec.Name)
 	}

@@ -1,0 +1,44 @@
+"""An operator's commands on jobs whose optimizer runs in the workers."""
+
+import pathlib
+import subprocess
+import tarfile
+import tempfile
+import unittest
+
+from cluster import PS, until
+from own_optimizers import LARS
+from test_external import WithFaults, nothing
+
+
+def lars(model):
+    return [LARS(model.parameters())]
+
+
+class Commands(WithFaults):
+    servers = 1
+
+    def command(self, verb, *args, fails=False):
+        """Runs a command on the job, and returns what it prints."""
+        line = [PS, verb, self.job, *map(str, args), "--nats", self.cluster.nats]
+        done = subprocess.run(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+        self.assertEqual(done.returncode != 0, fails, done.stdout)
+        return done.stdout
+
+    def finish(self, make=lars, **options):
+        weights = self.run_job(make, before_step=nothing, **options)
+        until(lambda: "finished" in self.command("status"))
+        return weights
+
+    def test_model_with_state_is_refused(self):
+        self.finish(steps=2)
+        folder = pathlib.Path(self.enter(tempfile.TemporaryDirectory()))
+        self.assertIn("save all state with", self.command("model", "--state", "-o", folder / "model", fails=True))
+        self.command("backup", "-o", folder / "backup")
+        with tarfile.open(folder / "backup") as backup:
+            parts = [backup.extractfile(name).read() for name in backup.getnames() if name.endswith(".db")]
+        self.assertTrue(any(b"velocity" in part for part in parts))
+
+
+if __name__ == "__main__":
+    unittest.main()
