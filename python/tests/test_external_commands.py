@@ -8,7 +8,7 @@ import unittest
 
 from cluster import PS, until
 from own_optimizers import LARS
-from test_external import WithFaults, nothing
+from test_external import WithFaults, expected, nothing
 
 
 def lars(model):
@@ -38,6 +38,13 @@ class Commands(WithFaults):
         with tarfile.open(folder / "backup") as backup:
             parts = [backup.extractfile(name).read() for name in backup.getnames() if name.endswith(".db")]
         self.assertTrue(any(b"velocity" in part for part in parts))
+
+    def test_end_before_a_step_that_has_begun(self):
+        self.die_in_second_phase(2, 0)
+        self.command("stop")
+        self.assertIn("want 3 or more", self.command("resume", "--set", "steps=2", fails=True))
+        self.command("resume", "--set", "steps=3")
+        self.assertEqual(self.run_job(), expected(steps=3))
 
 
 if __name__ == "__main__":
