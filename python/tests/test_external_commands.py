@@ -46,6 +46,19 @@ class Commands(WithFaults):
         self.command("resume", "--set", "steps=3")
         self.assertEqual(self.run_job(), expected(steps=3))
 
+    def test_rate_that_the_script_sets(self):
+        first = self.finish(steps=2)
+        for setting in "optimizer.hyper.lr=0", "optimizer.schedule.kind=cosine":
+            self.assertIn("in the script", self.command("resume", "--set", "steps=3", "--set", setting, fails=True))
+        self.assertIn("3 steps in place of 2\n", self.command("resume", "--set", "steps=3"))
+        self.assertEqual(self.finish(lambda model: [LARS(model.parameters(), lr=0.0)], steps=3), first)
+
+    def test_rate_of_the_jobs_schedule(self):
+        options = {"steps": 2, "settings": {"optimizer": {"schedule": {"kind": "constant"}}}}
+        first = self.finish(**options)
+        self.assertIn("0 instead of 0.5", self.command("resume", "--set", "steps=3", "--set", "optimizer.hyper.lr=0"))
+        self.assertEqual(self.finish(**options), first)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -191,8 +191,24 @@ func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	if err := cmp.Or(now.Spec.Validate(), rec.Spec.CheckAmendment(now.Spec)); err != nil {
 		return nil, jobflags.PrefixError("--set", err)
 	}
+	if err := checkRates(rec.Spec, now.Spec); err != nil {
+		return nil, jobflags.PrefixError("--set", err)
+	}
 	now.Spec = now.Spec.KeepingRanks(rec.Spec)
 	return now, nil
+}
+
+// checkRates returns an error if the change from was to now concerns a rate or a schedule that the job does not use.
+func checkRates(was, now *job.Spec) error {
+	if !jobflags.ScriptSetsRates(was) {
+		return nil
+	}
+	for _, change := range was.Changes(now) {
+		if path := change.Path(); strings.HasPrefix(path, "optimizer.") {
+			return fmt.Errorf("%s: the optimizer of job %q runs in the workers, with rates of its own: change them in the script", path, was.Name)
+		}
+	}
+	return nil
 }
 
 // amend applies --set to the job and resumes it.

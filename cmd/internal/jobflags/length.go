@@ -5,13 +5,14 @@ import (
 
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/optim"
 )
 
 // DescribeLonger returns a message for a job whose length was changed, with both lengths and both learning rates. The
 // arguments are the old specification, the new pipeline, and the number of steps that the job has completed.
 func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
-	if was.IsDecentralized() { // The learning rates of such a job do not depend on its length.
-		return fmt.Sprintf("%d rounds in place of %d", now.Spec.StepCount(), was.StepCount())
+	if was.IsDecentralized() || ScriptSetsRates(was) { // Such a job has no schedule that depends on its length.
+		return fmt.Sprintf("%d %ss in place of %d", now.Spec.StepCount(), StepUnit(was), was.StepCount())
 	}
 	before, err := was.NewSchedule()
 	if err != nil {
@@ -19,6 +20,12 @@ func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
 	}
 	return fmt.Sprintf("%d %ss in place of %d, which stretches the learning rate schedule: after %d the rate is %.3g instead of %.3g",
 		now.Spec.StepCount(), StepUnit(now.Spec), was.StepCount(), made, now.LR(made+1), before(max(made, 1)))
+}
+
+// ScriptSetsRates reports whether the job's optimizer runs in the workers and ignores the job's rate and schedule. The
+// script of such a job names a rate only if it gives the job a schedule.
+func ScriptSetsRates(s *job.Spec) bool {
+	return s.Optimizer.Rule == optim.External && s.Optimizer.Hyper["lr"] == nil
 }
 
 // MoreTrials is the hint for a user who tries to extend a search, whose number of trials is fixed.
