@@ -73,7 +73,7 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 			}
 		} else if unbegun {
 			err = admin.Restart(ctx, a, rec)
-		} else if s, err = c.resume(ctx, link, a, rec, shards); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
+		} else if s, err = c.resume(ctx, link, a, rec, shards); err != nil && c.From == "" && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
 			err = errors.New(finished(&s, rec))
 		}
 		switch {
