@@ -312,6 +312,9 @@ func ordinal(name string, i, of int) string {
 
 // pushes describes what a worker sends for one update, with one string for each push.
 func (x *ruleInfo) pushes() []string {
+	if x.Name == optim.External {
+		return []string{optim.Grad.String(), "the new parameters, and each rank's share of the optimizer's state"}
+	}
 	out := make([]string, len(x.Pushes))
 	for i, p := range x.Pushes {
 		parts := slices.Clone(p.Roles)
@@ -373,6 +376,9 @@ func (x *ruleInfo) rowSparse() string {
 }
 
 func (x *ruleInfo) state() string {
+	if x.Name == optim.External {
+		return "that of the script's optimizer, which counts against memory_budget"
+	}
 	if len(x.Slots) == 0 {
 		return "none"
 	}

@@ -51,6 +51,16 @@ func TestRules(t *testing.T) {
 	}
 }
 
+// The rule of optimizers in the workers pushes no second gradient, and has state without slots.
+func TestExternalRule(t *testing.T) {
+	page := strings.Join(strings.Fields(rulesText(t, RulesCmd{Rule: optim.External})), " ")
+	for _, want := range []string{"push 2 the new parameters", "state that of the script's optimizer"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q: %s", want, page)
+		}
+	}
+}
+
 // The list has every aggregation rule, and a rule's page has all of its hyper-parameters.
 func TestAggregations(t *testing.T) {
 	list := rulesText(t, RulesCmd{Aggregate: true})
