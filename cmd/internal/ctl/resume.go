@@ -243,12 +243,17 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	if now, err = admin.Job(ctx, a, rec.Name); err != nil {
 		return nil, err
 	}
-	if was != nil && was.StepCount() != now.Spec.StepCount() {
+	if was != nil {
 		pipe, err := plan.Compile(now)
 		if err != nil {
 			return nil, err
 		}
-		fmt.Fprintln(cli.Out, jobflags.DescribeLonger(was, pipe, made))
+		if was.StepCount() != now.Spec.StepCount() {
+			fmt.Fprintln(cli.Out, jobflags.DescribeLonger(was, pipe, made))
+		}
+		for _, text := range jobflags.IntervalWarnings(was, pipe) {
+			fmt.Fprintln(cli.Out, "warning:", text)
+		}
 	}
 	return now, admin.Continue(ctx, link.NATS(), now, c.From)
 }

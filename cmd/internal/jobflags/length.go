@@ -28,6 +28,27 @@ func ScriptSetsRates(s *job.Spec) bool {
 	return s.Optimizer.Rule == optim.External && s.Optimizer.Hyper["lr"] == nil
 }
 
+// IntervalWarnings returns a warning for each changed interval of a decentralized job that is no whole number of its
+// steps. The rounds of a step are fixed at submission, so such an interval is rounded up.
+func IntervalWarnings(was *job.Spec, now *plan.Pipeline) (warnings []string) {
+	if !was.IsDecentralized() {
+		return nil
+	}
+	for _, x := range []struct {
+		field              string
+		was, given, actual uint64
+	}{
+		{"checkpoint.every", was.Checkpoint.Every, now.Spec.Checkpoint.Every, now.Progress(now.CutEvery)},
+		{"eval.every", was.Eval.Every, now.Spec.Eval.Every, now.Progress(now.EvalEvery)},
+	} {
+		if x.given != x.was && x.given != x.actual {
+			warnings = append(warnings, fmt.Sprintf("job %q commits %d rounds at a time, so %s=%d has the effect of %d",
+				was.Name, now.Stride, x.field, x.given, x.actual))
+		}
+	}
+	return warnings
+}
+
 // MoreTrials is the hint for a user who tries to extend a search, whose number of trials is fixed.
 const MoreTrials = "More trials take a new search"
 

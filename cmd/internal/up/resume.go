@@ -18,6 +18,7 @@ import (
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
+	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/ledger"
 	"tributary/watch"
@@ -86,26 +87,26 @@ func (c *Cmd) resume(ctx context.Context) error {
 }
 
 // amend updates the job's record in the store to match the job file and --set, and saves a changed job to the job file.
-// Call it before the run's servers start.
-func (u *Runner) amend(ctx context.Context, auth authority.Authority) error {
+// It returns the previous specification, or nil if nothing has changed. Call it before the run's servers start.
+func (u *Runner) amend(ctx context.Context, auth authority.Authority) (*job.Spec, error) {
 	made, was, err := admin.AmendOffline(ctx, auth, u.rec)
 	if errors.Is(err, admin.ErrNoJob) { // The run ended before its job was submitted.
-		return nil
+		return nil, nil
 	}
 	if err != nil || was == nil {
-		return err
+		return nil, err
 	}
 	b, err := jobfile.Marshal(u.spec)
 	if err == nil {
 		err = checkpoint.WriteFile(filepath.Join(u.dir, rundir.JobFile), b)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if n := u.spec.StepCount(); n != was.StepCount() {
 		u.show.Printf("%s", jobflags.DescribeLonger(was, u.pipe, made))
 	}
-	return nil
+	return was, nil
 }
 
 // awaitsStart reports whether the run being resumed exited before its job began. Such a job needs only workers, and no

@@ -242,9 +242,6 @@ func (u *Runner) announce() {
 	if text := u.pipe.Rule.Spec().Warning(u.pipe.Layout); text != "" {
 		u.show.Printf("warning: %s", text)
 	}
-	if u.pipe.Network != nil && u.pipe.Warning != "" {
-		u.show.Printf("warning: %s", u.pipe.Warning)
-	}
 	for _, text := range append(u.task.Warnings(), jobfile.SearchWarnings(s)...) {
 		u.show.Printf("warning: %s", text)
 	}
@@ -325,12 +322,13 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 				comm.Redact(u.link.NATS().ConnectedUrl()), strings.Join(nodes, ", ")))
 		}
 	}
+	var was *job.Spec // It stays nil unless this command changes the job.
 	fresh := u.cmd.Resume == ""
 	if !fresh {
 		if err := u.restoreOutdated(ctx, auth); err != nil {
 			return err
 		}
-		if err := u.amend(ctx, auth); err != nil {
+		if was, err = u.amend(ctx, auth); err != nil {
 			return err
 		}
 		if fresh, err = u.awaitsStart(ctx, auth); err != nil {
@@ -352,6 +350,7 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		if u.pipe, err = plan.Compile(placed); err != nil {
 			return err
 		}
+		u.warnOfSteps(was)
 	}
 	if !fresh {
 		if err := u.goOn(ctx); err != nil {
@@ -362,6 +361,20 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		u.startWorker(parts, h, fmt.Sprintf("worker-%d", i+1))
 	}
 	return nil
+}
+
+// warnOfSteps prints the warnings that depend on the rounds in one step of a decentralized job. was is the
+// specification that this command has changed, or nil.
+func (u *Runner) warnOfSteps(was *job.Spec) {
+	if u.pipe.Warning != "" {
+		u.show.Printf("warning: %s", u.pipe.Warning)
+	}
+	if was == nil {
+		return
+	}
+	for _, text := range jobflags.IntervalWarnings(was, u.pipe) {
+		u.show.Printf("warning: %s", text)
+	}
 }
 
 // Help returns the examples that the command's help shows.
