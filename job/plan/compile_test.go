@@ -382,3 +382,16 @@ func TestExplainNamesTheSchedule(t *testing.T) {
 		t.Errorf("explain lacks %q:\n%s", want, p.Explain())
 	}
 }
+
+// The servers know neither the rate of an optimizer in the workers nor the size of its state.
+func TestExplainOfAnOptimizerInTheWorkers(t *testing.T) {
+	text := compile(t, tensorsJob(func(s *job.Spec) { s.Optimizer = job.Optimizer{Rule: optim.External} })).Explain()
+	for part, want := range map[string]bool{
+		"the workers' optimizer → publish": true, "which these figures omit": true,
+		"constant rate": false, "kB of optimizer state": false,
+	} {
+		if strings.Contains(text, part) != want {
+			t.Errorf("explain has %q: %v, want %v:\n%s", part, !want, want, text)
+		}
+	}
+}

@@ -159,8 +159,16 @@ func (p *Pipeline) Path() string {
 	if p.Agg.Spec().Fixed {
 		order = ""
 	}
-	return fmt.Sprintf("decode %s → validate (shape, CRC-32C, finite; %s) → %s%s%s → %s, %s → publish",
-		s.Encoding.Push, bad, weigh, s.Aggregate.Name(), order, p.Rule.Spec().Name, s.Optimizer.Schedule.Describe())
+	return fmt.Sprintf("decode %s → validate (shape, CRC-32C, finite; %s) → %s%s%s → %s → publish",
+		s.Encoding.Push, bad, weigh, s.Aggregate.Name(), order, p.describeUpdate())
+}
+
+// describeUpdate returns the part of [Pipeline.Path] that turns the aggregate into new parameters.
+func (p *Pipeline) describeUpdate() string {
+	if p.Rule.Spec().External {
+		return "publish the mean → the workers' optimizer"
+	}
+	return p.Rule.Spec().Name + ", " + p.Spec.Optimizer.Schedule.Describe()
 }
 
 func (p *Pipeline) closing() string {

@@ -227,8 +227,12 @@ func (p *Pipeline) memory(stateOwners string) string {
 	if n := p.mappedBytes(); n >= worthMentioning {
 		text += fmt.Sprintf("\nup to %s resident if the workers are on the server's host and it can spare %s to keep their gradients mapped", Rounded(peak+n), Rounded(n))
 	}
-	return text + fmt.Sprintf("\n%v at most on one server (budget %v)\n%s of parameters (%d versions) and %s of optimizer state over all servers",
-		p.Memory.describe(stateOwners), p.Spec.MemoryBudget, Rounded(int64(bytesF32*p.Layout.P*versions)), versions, Rounded(p.stateBytes()))
+	state := Rounded(p.stateBytes()) + " of optimizer state over all servers"
+	if p.Rule.Spec().External {
+		state = "the state of the workers' optimizer, which these figures omit and which also counts against the budget"
+	}
+	return text + fmt.Sprintf("\n%v at most on one server (budget %v)\n%s of parameters (%d versions) and %s",
+		p.Memory.describe(stateOwners), p.Spec.MemoryBudget, Rounded(int64(bytesF32*p.Layout.P*versions)), versions, state)
 }
 
 // Rounded returns a rounded amount of memory for messages, such as "1.5 GB".
