@@ -1,0 +1,101 @@
+"""Optimizers that run in the workers, together with schedulers, `store=`, `stop()` and other habits of a loop."""
+
+import copy
+import threading
+import unittest
+import warnings
+
+import torch
+from torch import optim
+
+from cluster import long
+from own_optimizers import LARS, Averaged, Layers, Lookahead, train, train_plain, weights
+from test_external import HAS_HOOKS, STEPS, WithFaults, expected, nothing
+
+
+class Halving:
+    """A wrapper that sets the rate by itself, as the Transformer's NoamOpt does."""
+
+    def __init__(self, model):
+        self.inner = optim.SGD(model.parameters(), lr=1.0)
+        self.param_groups = self.inner.param_groups
+
+    def step(self):
+        self.inner.step()
+        self.param_groups[0]["lr"] /= 2
+
+
+def assert_same(got, want):
+    """Compares weights bitwise. If they differ, assertEqual would spend seconds on a comparison of their texts."""
+    torch.testing.assert_close(torch.tensor(got), torch.tensor(want), rtol=0, atol=0)
+
+
+def descend(model, opt, batches, until=None):
+    for _ in batches:
+        if opt.version == until:
+            break
+        opt.zero_grad()
+        model(*opt.unit).backward()
+        opt.step()
+
+
+class Loops(WithFaults):
+    servers = 1
+
+    def run_loader(self, make, until=None, **options):
+        """Trains as a new process would, with a loader so that it replays a step for store=."""
+        model = Layers()
+        opt = self.wrap(model, make(model), **options)
+        descend(model, opt, opt.loader(torch.zeros(8), 1), until)
+        opt.close()
+        return weights(model)
+
+    def test_stop_after_eval(self):
+        model = Layers()
+        opt = self.wrap(model, Averaged(model.parameters()))
+        opt.train()
+        trained = weights(train(model, [], opt, 4, nothing))
+        opt.eval()
+        evaluated = weights(model)
+        opt.stop()
+        assert_same(weights(model), evaluated)
+        opt.eval()
+        assert_same(weights(model), evaluated)
+        opt.train()
+        torch.testing.assert_close(weights(model), trained, rtol=0, atol=1e-6)
+
+    def test_job_from_a_checkpoint_in_eval_mode(self):
+        twin = Layers()
+        plain = Averaged(twin.parameters())
+        plain.train()
+        train_plain(twin, [plain], 3, before_step=nothing)
+        plain.eval()
+        model = copy.deepcopy(twin)
+        optimizer = Averaged(model.parameters())
+        optimizer.load_state_dict(copy.deepcopy(plain.state_dict()))
+        opt = self.wrap(model, optimizer, steps=2)
+        opt.train()
+        plain.train()
+        train(model, [], opt, before_step=nothing)
+        assert_same(weights(model), weights(train_plain(twin, [plain], 2, before_step=nothing)))
+
+    def test_train_of_the_optimizer_itself_after_a_restart(self):
+        """The hooks of a LightningModule have only the optimizer, and not the result of wrap."""
+        for until in 3, None:
+            model = Layers()
+            optimizer = Averaged(model.parameters())
+            opt = self.wrap(model, optimizer, steps=5)
+            while not opt.ended and opt.unit[1] != until:
+                optimizer.train()
+                opt.zero_grad()
+                model(*opt.unit).backward()
+                opt.step()
+            opt.close()
+        twin = Layers()
+        plain = Averaged(twin.parameters())
+        plain.train()
+        assert_same(weights(model), weights(train_plain(twin, [plain], 5, before_step=nothing)))
+
+
+if __name__ == "__main__":
+    unittest.main()
