@@ -96,6 +96,18 @@ class Loops(WithFaults):
         plain.train()
         assert_same(weights(model), weights(train_plain(twin, [plain], 5, before_step=nothing)))
 
+    def test_scheduler_of_an_inner_optimizer(self):
+        model = Layers()
+        inner = optim.SGD(model.parameters(), lr=0.1)
+        scheduler = optim.lr_scheduler.StepLR(inner, 1)
+        opt = self.wrap(model, Lookahead(inner))
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            model(*opt.unit).backward()
+            opt.step()
+            scheduler.step()
+        self.assertEqual([str(w.message) for w in caught if "lr_scheduler" in str(w.message)], [])
+
 
 if __name__ == "__main__":
     unittest.main()
