@@ -108,6 +108,35 @@ class Loops(WithFaults):
             scheduler.step()
         self.assertEqual([str(w.message) for w in caught if "lr_scheduler" in str(w.message)], [])
 
+    def test_rate_that_the_optimizer_sets_after_a_restart(self):
+        self.run_loader(Halving, until=3, store={"best": 0.0})
+        got = self.run_loader(Halving, store={"best": 0.0})
+        assert_same(got, expected(lambda model: [Halving(model)], before_step=nothing))
+        self.assertEqual(self.said("learning rate"), [])
+
+    def test_rate_that_the_optimizer_sets_after_a_takeover(self):
+        """The leader leaves between two epochs, so the other process repeats the end of the first one."""
+        def work(model):
+            opt = self.wrap(model, Halving(model), settings={"workers": 2}, steps=6)
+            for epoch, batches in opt.epochs(torch.zeros(6), 1):
+                descend(model, opt, batches)
+                if epoch == 0 and not left:
+                    both_ended.wait(180)  # Otherwise the other process might get the lead with its first pull.
+                if opt.leads and not left:
+                    left.append(model)
+                    break
+            opt.close()
+
+        left, models, both_ended = [], [Layers(), Layers()], threading.Barrier(2)
+        threads = [threading.Thread(target=work, args=(model,)) for model in models]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        self.assertTrue(self.said("repeats that epoch's last iteration"), self.warnings)
+        models.remove(left[0])
+        assert_same(weights(models[0]), expected(lambda model: [Halving(model)], steps=6, before_step=nothing))
+
 
 if __name__ == "__main__":
     unittest.main()

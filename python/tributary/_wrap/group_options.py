@@ -35,6 +35,10 @@ class GroupOptions:
             for group in self._groups
         ]
 
+    def with_own_rate(self) -> list[int]:
+        """Returns the indexes of the groups whose learning rate step() has changed."""
+        return [i for i, keys in enumerate(self._state_keys) if "lr" in keys]
+
     def _note_changes(self, before: Texts) -> None:
         for group, keys, old, new in zip(self._groups, self._state_keys, before, self.texts()):
             keys.update(key for key in (*group, *old) if key not in new or old.get(key) != new[key])

@@ -1,7 +1,7 @@
 """Warns of learning rates that depend on the process that computes them."""
 
 import math
-from typing import Optional
+from typing import Callable, Optional
 
 from .._loop.member import Member
 from .._loop.notes import Notes
@@ -16,12 +16,16 @@ class RateCheck:
 
     The note has a step, its rates, and their largest change from the step before. It stays as it is while the rates
     are constant, because unchanged notes are not sent again. Further instances check weight decay and momentum.
+
+    Attributes:
+        ignored: Returns the indexes of the groups whose rates are not the loop's.
     """
 
     def __init__(
         self, member: Member, notes: Notes, initial: list[float], key: str = "rates", noun: str = "learning rate"
     ) -> None:
         """`key` names the note, and `noun` names the values in a warning."""
+        self.ignored: Callable[[], list[int]] = list
         self._key = key
         self._noun = noun
         self._member = member
@@ -38,7 +42,7 @@ class RateCheck:
         note = self._notes.of_rank().get(self._key)
         if note is None or self._notes.extended_at(self._due.step + 1):  # A longer job may have another schedule.
             return
-        self._confirmed = _differing(note[1], rates) is None
+        self._confirmed = _differing(note[1], rates, self.ignored()) is None
         # A loop may set its rates after step(). Then only the next unit shows whether they are right.
         self._unset = not self._confirmed and rates == self._initial
         if not self._unset:
@@ -75,7 +79,7 @@ class RateCheck:
         return doubt
 
     def _compare(self, step: int, had: list[float], rates: list[float], when: str) -> None:
-        if pair := _differing(had, rates):
+        if pair := _differing(had, rates, self.ignored()):
             self._doubt = f"step {step} had the {self._noun} {pair[0]:.6g}, and this process computes {pair[1]:.6g}"
             self._member.warn(
                 "job %r: %s %s: unless that is "
@@ -88,7 +92,8 @@ class RateCheck:
             )
 
 
-def _differing(these: list[float], those: list[float]) -> Optional[tuple[float, float]]:
+def _differing(these: list[float], those: list[float], ignored: list[int]) -> Optional[tuple[float, float]]:
     """Returns the rates of the group in which two lists differ most, or None if they differ only by rounding."""
-    pairs = [(a, b) for a, b in zip(these, those) if not math.isclose(a, b, rel_tol=1e-6, abs_tol=1e-15)]
+    compared = [pair for i, pair in enumerate(zip(these, those)) if i not in ignored]
+    pairs = [(a, b) for a, b in compared if not math.isclose(a, b, rel_tol=1e-6, abs_tol=1e-15)]
     return max(pairs, key=lambda pair: abs(pair[0] - pair[1]), default=None)
