@@ -137,6 +137,26 @@ class Loops(WithFaults):
         models.remove(left[0])
         assert_same(weights(models[0]), expected(lambda model: [Halving(model)], steps=6, before_step=nothing))
 
+    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
+    def test_hook_that_changes_the_store(self):
+        def run(change, until=None):
+            state = {"count": 0, "sum": torch.zeros(())}
+
+            def make(model):
+                optimizer = LARS(model.parameters())
+                optimizer.register_step_post_hook(lambda *_: change(state))
+                return optimizer
+
+            self.run_loader(make, until, store=state)
+            return state
+
+        run(lambda state: state["sum"].add_(1), until=3)
+        self.assertEqual(run(lambda state: state["sum"].add_(1))["sum"], STEPS)
+        self.assertEqual(self.said("store="), self.said("resuming"))
+        self.new_job()
+        run(lambda state: state.update(count=state["count"] + 1), until=3)
+        self.assertEqual(len(self.said("a step hook changes the dictionary in store=")), 1, self.warnings)
+
 
 if __name__ == "__main__":
     unittest.main()
