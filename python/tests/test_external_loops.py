@@ -157,6 +157,27 @@ class Loops(WithFaults):
         run(lambda state: state.update(count=state["count"] + 1), until=3)
         self.assertEqual(len(self.said("a step hook changes the dictionary in store=")), 1, self.warnings)
 
+    def test_advice_for_a_loop_that_writes_to_parameters(self):
+        def clamp(*_):
+            for p in model.parameters():
+                p.data.clamp_(-0.1, 0.1)
+
+        def normalize(*_):
+            model.rare.weight.data.div_(model.rare.weight.norm())
+
+        for write in clamp, normalize:
+            self.new_job()
+            self.warnings.clear()
+            model = Layers()
+            train(model, [], self.wrap(model, LARS(model.parameters()), steps=2), before_step=write)
+            self.assertEqual(len(self.said("opt.register_step_post_hook")), 1, self.warnings)
+            self.assertEqual(self.said("project"), [])
+        self.new_job()
+        model = Layers()
+        opt = self.wrap(model, LARS(model.parameters()), steps=2)
+        opt.register_step_post_hook(clamp)
+        self.assertLessEqual(max(map(abs, weights(train(model, [], opt, before_step=nothing)))), 0.1 + 1e-7)
+
 
 if __name__ == "__main__":
     unittest.main()

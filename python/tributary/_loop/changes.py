@@ -125,12 +125,25 @@ class Changes:
 
     def _warn_of_clamp(self, box: str) -> None:
         self._tensors.trained_samples = Samples({})
+        if self._member.rule == "external":
+            self._advise_hook("the loop clamps the parameters")
+            return
         self._member.warn(
             "job %r: the loop clamps the parameters, which does not change them on the servers: "
             "for that, start a new job "
             'with settings={"optimizer": {"project": "%s"}}',
             self._member.job,
             box,
+        )
+
+    def _advise_hook(self, change: str) -> None:
+        """Warns of a change in a job whose workers run the optimizer. Such a job refuses optimizer.project."""
+        self._member.warn(
+            "job %r: %s, and the next update drops that: "
+            "make the change in a function that you pass to opt.register_step_post_hook; %s",
+            self._member.job,
+            change,
+            WRAPPER,
         )
 
     @torch.no_grad()
@@ -155,6 +168,9 @@ class Changes:
         box = changed and _box(self._tensors)
         if box:
             self._warn_of_clamp(box)
+        elif changed and self._member.rule == "external":
+            self._tensors.trained_samples = Samples({})
+            self._advise_hook(f"the loop or the model writes to the parameter {changed[0]}")
         elif changed:
             self._tensors.trained_samples = Samples({})
             self._member.warn(
