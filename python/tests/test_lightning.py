@@ -100,6 +100,19 @@ class Lightning(Launch):
         self.assert_close(module, twin)
         self.assertEqual(["every process runs" in line for line in lines if "resuming" not in line], [True], lines)
 
+    def test_fused_optimizer_in_the_workers_with_a_scaler(self):
+        class Fused(lit.Module):
+            def configure_optimizers(self):
+                return torch.optim.SGD(self.parameters(), lr=0.05, fused=True)
+
+        def fit(module, job):
+            plugin = lit.pl.plugins.MixedPrecision("16-mixed", "cpu", torch.amp.GradScaler("cpu", init_scale=64.0))
+            trainer = lit.trainer(self.dir / job, max_epochs=1, gradient_clip_val=None, plugins=[plugin])
+            tributary.lightning.adopt(trainer, f"fused-{job}", ranks=2, rule=None if job == "servers" else job).fit(module)
+            return module
+
+        self.assert_close(fit(Fused(), "external"), fit(Fused(), "servers"))
+
     @long
     def test_state_after_a_rollback_and_after_its_loss(self):
         def until(step):
