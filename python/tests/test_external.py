@@ -88,7 +88,7 @@ class Killed(BaseException):
 
 
 class WithFaults(WithJobs):
-    def die_in_second_phase(self, step, rank, **options):
+    def die_in_second_phase(self, step, rank, run=None, **options):
         """Kills the worker when it is about to push a rank in the second phase of a step."""
         write_share = Updates.write_share
 
@@ -100,7 +100,7 @@ class WithFaults(WithJobs):
             return write_share(updates, due, allocate)
 
         with mock.patch.object(Updates, "write_share", dying), self.assertRaises(Killed):
-            self.run_job(worker="only", **options)
+            run() if run else self.run_job(worker="only", **options)
 
 
 class External(WithFaults):

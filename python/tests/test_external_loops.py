@@ -157,6 +157,54 @@ class Loops(WithFaults):
         run(lambda state: state.update(count=state["count"] + 1), until=3)
         self.assertEqual(len(self.said("a step hook changes the dictionary in store=")), 1, self.warnings)
 
+    def test_restart_between_the_phases_waits_for_the_loop(self):
+        """A hook that the script adds after wrap must see the update, and may need the result of wrap."""
+        def make(model):
+            return [LARS(model.parameters())]
+
+        def shrink(*_):
+            model.rare.bias.data.mul_(0.5)
+
+        self.die_in_second_phase(3, 0, make=make, before_step=nothing, steps=5)
+        model, twin = Layers(1), Layers()
+        plain = make(twin)
+        opt = self.wrap(model, make(model), steps=5, worker="only")
+        opt.register_step_post_hook(shrink)
+        opt.eval()
+        assert_same(weights(model), weights(train_plain(twin, plain, 3, before_step=nothing)))
+        opt.train()
+        train(model, [], opt, before_step=nothing)
+        for step in 3, 4:
+            twin.zero_grad(set_to_none=True)
+            for rank in 0, 1:
+                (twin(rank, step) / 2).backward()
+            plain[0].step()
+            twin.rare.bias.data.mul_(0.5)
+        assert_same(weights(model), weights(twin))
+
+    @long
+    def test_replay_after_a_restart_between_the_phases(self):
+        def run():
+            model, state = Layers(), {"steps": 0}
+            optimizer = LARS(model.parameters())
+            opt = self.wrap(model, optimizer, steps=6, store=state, worker="only")
+            scheduler = optim.lr_scheduler.StepLR(optimizer, 1, 0.5)
+            for epoch, batches in opt.epochs(torch.arange(4), 1):
+                for batch in batches:
+                    opt.zero_grad()
+                    model(int(batch), state["steps"]).backward()
+                    opt.step()
+                    state["steps"] += 1
+                scheduler.step()
+            opt.close()
+            return weights(model)
+
+        calm = run()
+        self.new_job()
+        for step in 2, 5:
+            self.die_in_second_phase(step, 0, run)
+        assert_same(run(), calm)
+
     def test_advice_for_a_loop_that_writes_to_parameters(self):
         def clamp(*_):
             for p in model.parameters():
