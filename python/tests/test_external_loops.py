@@ -8,6 +8,7 @@ import warnings
 import torch
 from torch import optim
 
+import tributary
 from cluster import long
 from own_optimizers import LARS, Averaged, Layers, Lookahead, train, train_plain, weights
 from test_external import HAS_HOOKS, STEPS, WithFaults, expected, nothing
@@ -204,6 +205,24 @@ class Loops(WithFaults):
         for step in 2, 5:
             self.die_in_second_phase(step, 0, run)
         assert_same(run(), calm)
+
+    def test_advice_after_a_nan(self):
+        def run(examples):
+            model = Layers()
+            opt = self.wrap(model, LARS(model.parameters()), steps=3)
+            while not opt.ended:
+                is_bad = opt.unit == (1, 1)
+                loss = model(*opt.unit) * (float("nan") if is_bad else 1)
+                opt.zero_grad()
+                loss.backward()
+                opt.step(loss=loss, examples=examples if is_bad else 1)
+            return torch.tensor(weights(model))
+
+        with self.assertRaisesRegex(tributary.TributaryError, r"is NaN.*opt\.step\(examples=0\)") as caught:
+            run(examples=1)
+        self.assertNotIn("on_bad", str(caught.exception))
+        self.new_job()
+        self.assertTrue(run(examples=0).isfinite().all())
 
     def test_advice_for_a_loop_that_writes_to_parameters(self):
         def clamp(*_):

@@ -1,12 +1,14 @@
 package attach
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/job"
+	"tributary/optim"
 )
 
 // errorClass classifies this package's errors for [errors.Is], without adding to their text.
@@ -54,8 +56,14 @@ var hints = map[string]string{
 	"not finite": "; with on_bad: null in the job, such a gradient is skipped",
 }
 
+// externalHints replace some hints in a job whose workers run the optimizer, which refuses on_bad: null. Its workers
+// also push the optimizer's result as a gradient.
+var externalHints = map[string]string{
+	"not finite": "; the cause is the batch or the optimizer's update: skip such a batch with opt.step(examples=0), or lower the learning rate",
+}
+
 // refusal returns the reply that reports err.
-func refusal(err error) reply {
+func (s *server) refusal(err error) reply {
 	var r reply
 	for _, k := range kinds {
 		if errors.Is(err, k.err) {
@@ -63,7 +71,11 @@ func refusal(err error) reply {
 			break
 		}
 	}
-	r.Error = err.Error() + hints[r.Kind]
+	hint := hints[r.Kind]
+	if s.rule.Rule == optim.External {
+		hint = cmp.Or(externalHints[r.Kind], hint)
+	}
+	r.Error = err.Error() + hint
 	if rw := (*client.Rewound)(nil); errors.As(err, &rw) {
 		r.Kind, r.work = "rewound", &work{Step: rw.Step}
 	}

@@ -49,7 +49,7 @@ func TestAdmit(t *testing.T) {
 		var got []string
 		for _, name := range slices.Sorted(maps.Keys(operations)) {
 			_, err := c.server.admit(fmt.Appendf(nil, `{"op":%q%s}`, name, c.fields), &request{})
-			if err != nil && refusal(err).Kind != "usage" {
+			if err != nil && new(server).refusal(err).Kind != "usage" {
 				t.Errorf("%s: %s: %v is not a usage error", c.name, name, err)
 			}
 			if (err == nil) == c.admits {

@@ -20,7 +20,7 @@ func TestLearnerFileOfAnotherSubmissionIsRefused(t *testing.T) {
 }
 
 func TestParentLearnsThatItsJobWasSubmittedAgain(t *testing.T) {
-	if r := refusal(fmt.Errorf("job %w", client.ErrResubmitted)); r.Kind != "other job" {
+	if r := new(server).refusal(fmt.Errorf("job %w", client.ErrResubmitted)); r.Kind != "other job" {
 		t.Errorf("got %+v, want the kind that Python raises as JobDiffers", r)
 	}
 }
