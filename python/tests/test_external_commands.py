@@ -1,11 +1,15 @@
 """An operator's commands on jobs whose optimizer runs in the workers."""
 
+import contextlib
 import pathlib
 import subprocess
 import tarfile
 import tempfile
 import unittest
 
+import numpy as np
+
+import tributary
 from cluster import PS, until
 from own_optimizers import LARS
 from test_external import WithFaults, expected, nothing
@@ -45,6 +49,23 @@ class Commands(WithFaults):
         self.assertIn("want 3 or more", self.command("resume", "--set", "steps=2", fails=True))
         self.command("resume", "--set", "steps=3")
         self.assertEqual(self.run_job(), expected(steps=3))
+
+    def run_sam(self, steps, until=None):
+        """Trains with the servers' rule of two phases, up to a step and a phase."""
+        options = {"rule": "sam", "lr": 0.1, "steps": steps, "settings": {"checkpoint": {"every": 2}}}
+        with tributary.join(self.job, {"w": np.ones(8)}, nats=self.cluster.nats, **options) as session:
+            with contextlib.suppress(tributary.Done):
+                while ((work := session.pull()).step, work.phase) != until:
+                    session.push(0, {"w": work.params["w"]})
+
+    def test_end_before_a_step_of_sam_that_has_begun(self):
+        self.run_sam(steps=6, until=(3, 1))
+        self.command("stop")
+        for more in (), ("--from", 3), ("--from", 1):
+            self.assertIn("want 4 or more", self.command("resume", "--set", "steps=3", *more, fails=True))
+        self.command("resume", "--set", "steps=3", "--from", 2)
+        self.run_sam(steps=3)
+        until(lambda: "finished, step 3 of 3" in self.command("status"))
 
     def test_rate_that_the_script_sets(self):
         first = self.finish(steps=2)

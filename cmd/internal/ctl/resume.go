@@ -236,7 +236,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	if warning := now.Spec.RosterWarning(rec.Spec); warning != "" {
 		fmt.Fprintln(cli.Out, "warning:", warning)
 	}
-	made, was, err := admin.Amend(ctx, a, now)
+	made, was, err := admin.AmendWith(ctx, a, now, admin.AmendOptions{From: c.From})
 	if err != nil {
 		return nil, jobflags.PrefixError("--set", err)
 	}

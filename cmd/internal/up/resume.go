@@ -89,7 +89,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 // amend updates the job's record in the store to match the job file and --set, and saves a changed job to the job file.
 // It returns the previous specification, or nil if nothing has changed. Call it before the run's servers start.
 func (u *Runner) amend(ctx context.Context, auth authority.Authority) (*job.Spec, error) {
-	made, was, err := admin.AmendOffline(ctx, auth, u.rec)
+	made, was, err := admin.AmendWith(ctx, auth, u.rec, admin.AmendOptions{Offline: true, From: u.cmd.From})
 	if errors.Is(err, admin.ErrNoJob) { // The run ended before its job was submitted.
 		return nil, nil
 	}
