@@ -16,8 +16,8 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import PS, Cluster
-from own_optimizers import GlobalScale
+from cluster import PS, Cluster, long
+from own_optimizers import Averaged, GlobalScale
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
 from tributary.batches import Batches
@@ -117,6 +117,44 @@ class HuggingFace(unittest.TestCase):
         self.assertLess(distance(resumed.model, plain.model), 1e-5)
         saved = torch.load(self.dir / "job" / "checkpoint-12" / "optimizer.pt")
         self.assertAlmostEqual(saved["param_groups"][0]["squares"], plain.optimizer.param_groups[0]["squares"], places=3)
+
+    @long
+    def test_checkpoint_in_a_process_that_has_not_made_the_job(self):
+        """The servers get the state of an optimizer in the workers only with the job's first step."""
+        own = {"optimizer_cls_and_kwargs": (GlobalScale, {"lr": 0.05})}
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(6, 2) * 2, 2)
+        plain.optimizer_cls_and_kwargs = own["optimizer_cls_and_kwargs"]
+        plain.train()
+        checkpoint = str(self.dir / "plain" / "checkpoint-6")
+        with self.assertRaises(MemoryError):
+            self.trainer(callbacks=self.crash_at(6), **own).train(resume_from_checkpoint=checkpoint)
+        for other in None, str(self.dir / "plain" / "checkpoint-12"):
+            with self.assertRaisesRegex(tributary.TributaryError, "checkpoint of step 6 as resume_from_checkpoint"):
+                self.trainer(**own).train(resume_from_checkpoint=other)
+        joined = self.trainer(**own)
+        joined.train(resume_from_checkpoint=checkpoint)
+        self.assertLess(distance(joined.model, plain.model), 1e-5)
+
+    @long
+    def test_schedule_free_optimizer_after_the_end(self):
+        def trainer(job):
+            model = llama.llama()
+            args = llama.arguments(self.dir / job, max_steps=4, save_steps=2)
+            return Trainer(model, args, train_dataset=llama.examples(), data_collator=llama.collate, job=job,
+                           optimizers=(Averaged(model.parameters()), None))
+
+        trainer("source").train()
+        checkpoint = str(self.dir / "source" / "checkpoint-2")
+        first, late = trainer(self.job), trainer(self.job)
+        first.train(resume_from_checkpoint=checkpoint)
+        with self.assertLogs("tributary", "WARNING") as logs:
+            late.train(resume_from_checkpoint=checkpoint)
+        self.assertIn("the model keeps the weights for training", "".join(logs.output))
+        late.evaluate(llama.examples()[:2])  # The checkpoint's state must not move the final weights.
+        self.assertEqual(distance(late.model, first.model), 0)
+        first.train()  # This trainer has the right state, and keeps it.
+        first.evaluate(llama.examples()[:2])
+        self.assertGreater(distance(late.model, first.model), 0)
 
     def test_overlap_unless_a_callback_sees_the_gradients(self):
         class Watches(transformers.TrainerCallback):

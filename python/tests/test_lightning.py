@@ -100,6 +100,23 @@ class Lightning(Launch):
         self.assert_close(module, twin)
         self.assertEqual(["every process runs" in line for line in lines if "resuming" not in line], [True], lines)
 
+    @long
+    def test_optimizer_in_the_workers_needs_its_checkpoint_until_the_first_step(self):
+        class Own(lit.Module):
+            def configure_optimizers(self):
+                return GlobalScale(self.parameters())
+
+        path = self.dir / "start.ckpt"
+        self.fit(Own(8), None, max_epochs=1).save_checkpoint(path)
+        calm, module = Own(), Own()
+        self.fit(calm, "calm", path, max_epochs=2)
+        with self.assertRaises(MemoryError):
+            self.fit(Own(at=crash_at(4)), "begun", path, max_epochs=2)
+        with self.assertRaisesRegex(tributary.TributaryError, "checkpoint of step 4 as ckpt_path"):
+            self.fit(Own(), "begun", max_epochs=2)
+        self.fit(module, "begun", path, max_epochs=2)
+        self.assert_close(module, calm)
+
     def test_fused_optimizer_in_the_workers_with_a_scaler(self):
         class Fused(lit.Module):
             def configure_optimizers(self):
