@@ -8,6 +8,7 @@ from unittest import mock
 import torch
 from torch import optim
 
+import tributary
 from own_optimizers import Layers, Lookahead, train
 from test_external import HAS_HOOKS, WithJobs, nothing
 from tributary._wrap.own_code import OwnCode
@@ -99,6 +100,17 @@ class Warns(WithJobs):
             self.assertEqual(opt.session.rule, "sgd")
             self.assertEqual(len(self.warnings), 1)
             self.assertRegex(self.warnings[0], r'step\(\) of SGD is not run.*rule="external"')
+
+    def test_no_advice_of_a_rule_that_the_job_cannot_have(self):
+        tables = torch.nn.Sequential(tributary.Embedding(4), torch.nn.Linear(4, 1))
+        for model, rule, why in (tables, None, "embedding tables"), (Layers(), "sam", 'rule="sam"'):
+            self.new_job()
+            self.warnings.clear()
+            optimizer = optim.SGD(model.parameters(), lr=0.1)
+            optimizer.step = disguised(optimizer.step)
+            self.wrap(model, optimizer, rule=rule).close()
+            self.assertEqual(len(self.said(f"as they must with {why}")), 1, self.warnings)
+            self.assertEqual(self.said("external"), [])
 
     def test_wrapper_around_the_result(self):
         model = Layers()
