@@ -81,6 +81,20 @@ class Recipe(Jobs):
                 self.train(i, batches, accumulate)
             self.assertEqual((lines, warned), ([f"a step has {want}; the first rate is 0.05"], []))
 
+    def test_two_loaders(self):
+        """Neither loader knows all examples of a step. One from which the script has only looked at a batch does not count."""
+        def both(opt):
+            return (batch for batch, _ in zip(opt.loader(numbered(32), 4), opt.loader(numbered(64), 8)))
+
+        def after_a_look(opt):
+            next(iter(opt.loader(numbered(64), 8)))
+            return opt.loader(numbered(32), 4)
+
+        with recipes() as lines:
+            self.train("both", both, until=1)
+            self.train("look", after_a_look, until=1)
+        self.assertEqual([line.partition(";")[0] for line in lines], ["a step has 2 ranks", "a step has 8 examples (2 ranks, 1 batch of 4)"])
+
     def test_only_the_leader_of_a_new_job_speaks(self):
         def run(model):
             opt = self.wrap(model, steps=4, ranks=2, settings={"workers": 2})

@@ -2,6 +2,7 @@
 
 import contextlib
 import sys
+import weakref
 from typing import NamedTuple, Optional, Sequence, Sized
 
 from .description import JobDescription
@@ -34,6 +35,7 @@ class Recipe:
         self._rate_of = description.rate_of
         self._has_rate = bool(description.options.get("lr"))
         self._data: Optional[Data] = None
+        self._loaders: weakref.WeakSet[object] = weakref.WeakSet()  # those that have given an account
         self._line = ""  # from the first push until it is printed
         self._is_said = member.session is None
 
@@ -43,9 +45,11 @@ class Recipe:
         due = self._due
         return not self._is_said and (due.step, due.phase, due.left[:1]) == (0, 0, [0]) and not due.rehearses
 
-    def note_data(self, data: Data) -> None:
+    def note_data(self, data: Data, loader: Optional[object] = None) -> None:
         """Takes a loader's account of the first step. A later one replaces it."""
         self._data = data
+        if loader is not None:
+            self._loaders.add(loader)
 
     def before_push(self) -> None:
         """Describes the job if its first unit is about to leave."""
@@ -54,9 +58,8 @@ class Recipe:
         member = self._member
         rates = self._rates.of_step(self._rate_of)
         known = rates if self._has_rate or any(rates) else []  # A warm-up may begin at 0, and some rules have no rate.
-        self._line = describe(
-            member.ranks, member.site.size, member.steps, self._data, known, member.kind.checks_changes
-        )
+        data = self._data if len(self._loaders) < 2 else None  # Of several loaders, none knows the whole step.
+        self._line = describe(member.ranks, member.site.size, member.steps, data, known, member.kind.checks_changes)
 
     def pulled(self) -> None:
         """Prints the line once the first step has been made. It is no warning, so it bypasses `logging`."""
