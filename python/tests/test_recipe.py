@@ -167,6 +167,20 @@ class Outsiders(Jobs):
         for job, step in ("early", lambda opt, kept, _: kept.step()), ("late", lambda opt, kept, _: opt.version > 5 and kept.step()):
             self.assert_warned(self.hears(job, step), "Adagrad trains parameters outside of the job")
 
+    def test_second_optimizer_within_a_closure(self):
+        def closure():
+            opt.zero_grad()
+            head(model(x)).pow(2).mean().backward()
+            second.step()
+
+        model, head = network(), torch.nn.Linear(1, 1)
+        opt = self.wrap(model, steps=4, ranks=2)
+        second = torch.optim.Adagrad(head.parameters(), lr=0.1)
+        with warnings() as lines:
+            for x, _ in opt.loader(numbered(32), 4, seed=0):
+                opt.step(closure)
+        self.assert_warned(lines, "Adagrad trains parameters outside of the job")
+
     def test_advice_works(self):
         model, head = network(), torch.nn.Linear(1, 1)
         optimizers = [torch.optim.SGD(model.parameters(), lr=0.1), torch.optim.Adagrad(head.parameters(), lr=0.1)]

@@ -13,7 +13,8 @@ from .member import Member
 
 STEPS = 3  # of the job. An optimizer that is made for one batch can step both before and after step(), and so sees two.
 # These modules step DiLoCo's inner optimizers, federated clients' optimizers, and the rule `external`'s optimizer.
-_OWNERS = ("tributary._loop.", "tributary._wrap.", "tributary._federated.", "tributary.torch.", "tributary.learner.")
+# Those that only call the script's closure are not among them.
+_OWNERS = ("tributary._loop.inner.", "tributary._federated.", "tributary._wrap.local_optimizers.")
 
 
 class _Threads(threading.local):
