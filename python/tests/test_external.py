@@ -351,6 +351,23 @@ class External(WithFaults):
         with self.assertRaisesRegex(tributary.Invalid, "other parameter groups"):
             opt.step()
 
+    def test_second_derivatives_are_refused_with_a_rule_that_has_them(self):
+        class Hessian(LARS):
+            def step(self):
+                first = self.param_groups[0]["params"][0]
+                torch.autograd.grad(first.grad.sum(), first)
+
+        model = Layers()
+        opt = self.wrap(model, Hessian(model.parameters()))
+        with self.assertRaisesRegex(tributary.Invalid, 'Hessian.step.* needs the graph .*rule="adahessian"'):
+            train(model, [], opt, before_step=nothing)
+        self.new_job()
+        model = Layers()
+        opt = tributary.Optimizer(model, self.job, rule="adahessian", steps=1, ranks=1, nats=self.cluster.nats)
+        self.addCleanup(opt.close)
+        opt.step(lambda: model(0, 0))
+        self.assertNotEqual(weights(model), weights(Layers()))
+
     @long
     def test_other_optimizer_after_a_restart(self):
         self.run_job(lambda model: [LARS(model.parameters())], until=2)

@@ -1,0 +1,42 @@
+"""Notices that a loop changes the `state` of an optimizer in the workers between two updates.
+
+The servers get that state with each update, so a restart before the next one loses the change.
+"""
+
+from typing import Any, Optional, Sequence
+
+import torch
+
+
+class StateEdits:
+    """Compares the tensors in optimizers' `state` with those after the last update, without reading their values."""
+
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer]) -> None:
+        self._optimizers = optimizers
+        self._versions: list[dict[int, int]] = []  # for each optimizer, or empty if no update has made the state
+
+    def remember(self) -> None:
+        """Takes note of the state that an update has left."""
+        self._versions = [_versions(optimizer) for optimizer in self._optimizers]
+
+    def forget(self) -> None:
+        """Takes note that the job has replaced the state."""
+        self._versions = []
+
+    def find(self) -> Optional[str]:
+        """Returns the class of an optimizer whose state has changed since its last update, or None."""
+        for optimizer, versions in zip(self._optimizers, self._versions):
+            if _versions(optimizer) != versions:
+                return type(optimizer).__name__
+        return None
+
+
+def _versions(optimizer: torch.optim.Optimizer) -> dict[int, int]:
+    """Returns torch's count of in-place writes for the id of each tensor in the state."""
+    state = getattr(optimizer, "state", None)
+    entries = [entry for entry in state.values() if isinstance(entry, dict)] if isinstance(state, dict) else []
+    return {id(x): x._version for entry in entries for x in entry.values() if _is_counted(x)}
+
+
+def _is_counted(x: Any) -> bool:
+    return isinstance(x, torch.Tensor) and not isinstance(x, torch.nn.Parameter) and not x.is_inference()
