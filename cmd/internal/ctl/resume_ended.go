@@ -11,10 +11,17 @@ import (
 
 // query describes what the command looks for. Only a plain --from works on a run that has ended.
 func (c *ResumeCmd) query() query {
-	if c.From != "" && len(c.Set) == 0 && c.Shards == nil && (!c.WaitIsExplicit() || localrun.IsPath(c.Job)) {
+	if c.From != "" && (len(c.Set) > 0 || c.Shards != nil) {
+		return query{job: &c.Job, instead: goBackOnly}
+	}
+	if c.From != "" && (!c.WaitIsExplicit() || localrun.IsPath(c.Job)) {
 		return query{job: &c.Job}
 	}
 	return query{job: &c.Job, instead: startAgain}
+}
+
+func goBackOnly(run *localrun.Run) string {
+	return "going back works without --set and --shards, and " + startAgain(run)
 }
 
 // request asks the next start of a run that has ended to go back.

@@ -84,14 +84,19 @@ func (h *History) stepsOf(ids []ledger.CheckpointID) (steps []uint64) {
 // KeptSteps returns the steps of the retained checkpoints, in ascending order.
 func (h *History) KeptSteps() []uint64 { return h.stepsOf(h.State.Cuts) }
 
-// Choices returns the values of `tributary resume --from` that lead back in the job's history, as in "start|10|20".
+// Choices returns the values of `tributary resume --from` that lead back in the job's history, as in "start, 10 or 20".
+// It has no "|", because a shell would run a pasted command up to there, and the job would return to its start.
 func (h *History) Choices() string { return joinSteps([]string{coord.FromStart}, h.KeptSteps()) }
 
 func joinSteps(words []string, steps []uint64) string {
 	for _, step := range steps {
 		words = append(words, strconv.FormatUint(step, 10))
 	}
-	return strings.Join(words, "|")
+	last := len(words) - 1
+	if last == 0 {
+		return words[0]
+	}
+	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
 // checkpointAt returns the checkpoint that a value of --from names. As the coordinator does, it also finds abandoned

@@ -10,7 +10,7 @@ import (
 
 func TestRequestIsDueUntilTheJobMoves(t *testing.T) {
 	r := finishedRun(t)
-	if _, err := r.RequestResume("j", "3"); err == nil || !strings.Contains(err.Error(), "--from start|4;") {
+	if _, err := r.RequestResume("j", "3"); err == nil || !strings.Contains(err.Error(), "--from start or 4;") {
 		t.Errorf("an unknown step: %v", err)
 	}
 	q, err := r.RequestResume("j", "start")
