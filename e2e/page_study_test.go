@@ -208,6 +208,17 @@ func TestBrowserManySettings(t *testing.T) {
 	b.shot("study-settings")
 }
 
+// TestBrowserMixedResults: a column with several metrics names the one in each cell.
+func TestBrowserMixedResults(t *testing.T) {
+	b, dir := newTab(t), t.TempDir()
+	simulatedRun{fields: "seed: 1", rounds: 3, planned: 3, score: func(int) float64 { return 0.5 }}.write(t, filepath.Join(dir, "a"))
+	closed(t, os.CopyFS(filepath.Join(dir, "b"), os.DirFS(filepath.Join(dir, "a"))))
+	summary := `{"state":"finished","step":3,"measures":[{"name":"rmse","title":"rmse","value":0.25}]}`
+	closed(t, os.WriteFile(filepath.Join(dir, "b", "summary.json"), []byte(summary), 0o644))
+	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
+	b.reads(tableText, `(?m)^b\|0\.250* rmse\|`, patience)
+}
+
 // TestBrowserExampleStudy: the page shows the numbers that examples/federated/study.py prints.
 func TestBrowserExampleStudy(t *testing.T) {
 	tier.Long(t)

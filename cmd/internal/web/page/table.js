@@ -33,7 +33,7 @@ export function columnsOf(study, metric) {
     const titles = new Set(rows.map((row) => of(row)?.title).filter(Boolean));
     if (!titles.size) continue;
     columns.push({ id, title: titles.size > 1 ? 'result' : [...titles][0], css: id === 'result2' ? 'n hide' : 'n', key: (row) => of(row)?.value,
-      cell: (row) => el('span', { title: of(row) && text(of(row).title) }, spread(of(row))) });
+      cell: (row) => el('span', { title: of(row) && text(of(row).title) }, spread(of(row)), titles.size > 1 && of(row) ? el('small', { class: 'note' }, text(of(row).title, 28)) : '') });
   }
   return [...columns,
     { id: 'state', title: 'state', css: 'state', key: (row) => row.state, cell: (row) => el('span', { class: row.level }, state(row)) },
