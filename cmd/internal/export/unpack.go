@@ -115,6 +115,11 @@ func JobIn(dir string) (*job.Record, error) {
 	if err != nil {
 		return nil, err
 	}
+	return JobOf(text)
+}
+
+// JobOf returns the record in the contents of a [LabelFile].
+func JobOf(text []byte) (*job.Record, error) {
 	rec, _, err := decodeLabel(text)
 	return rec, err
 }

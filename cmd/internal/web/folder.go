@@ -12,8 +12,10 @@ import (
 	"syscall"
 	"time"
 
+	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
+	"tributary/job/jobfile"
 	"tributary/watch"
 )
 
@@ -29,6 +31,8 @@ type folder struct {
 	id   string // identifies the run in URLs
 	root string // the folder that the user gave
 	dir  string // the run's path within root
+
+	launched bool // The folder is that of a [launchedJob].
 }
 
 // at returns the path of the run's folder, for use in commands.
@@ -60,6 +64,27 @@ func (f *folder) small(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, maxSmall))
 }
 
+// jobSource returns the name of the file that describes the run's job.
+func (f *folder) jobSource() string {
+	if f.launched {
+		return export.LabelFile
+	}
+	return rundir.JobFile
+}
+
+// jobFile returns the run's job in the form of a job file.
+func (f *folder) jobFile() ([]byte, error) {
+	text, err := f.small(f.jobSource())
+	if err != nil || !f.launched {
+		return text, err
+	}
+	rec, err := export.JobOf(text)
+	if err != nil {
+		return nil, err
+	}
+	return jobfile.Marshal(rec.Spec)
+}
+
 // locked reports whether a `tributary up` is running in the folder. known is false if the folder has no lock file.
 func (f *folder) locked() (locked, known bool) {
 	file, err := f.open(rundir.LockFile)
@@ -73,61 +98,61 @@ func (f *folder) locked() (locked, known bool) {
 // find lists the runs in folders, newest first. A run may be one of the folders itself, or lie up to two levels below,
 // because `tributary up --seeds` and `tributary simulate` group their runs in a subfolder.
 func find(folders []string) []*folder {
-	var all []*folder
-	taken := map[string]bool{}
-	times := map[*folder]time.Time{}
-	note := func(id, root, dir string, t time.Time) {
-		base := id
-		for i := 2; taken[id]; i++ {
-			id = fmt.Sprintf("%s~%d", base, i)
-		}
-		taken[id] = true
-		f := &folder{id: id, root: root, dir: dir}
-		times[f] = t
-		all = append(all, f)
-	}
+	s := runSearch{taken: map[string]bool{}, times: map[*folder]time.Time{}}
 	for _, name := range folders {
 		root, err := os.OpenRoot(name)
 		if err != nil {
 			continue // The folder may be created later.
 		}
-		if t, ok := isRun(root, "."); ok {
-			abs, err := filepath.Abs(name)
-			if err != nil {
-				abs = name
-			}
-			note(filepath.Base(abs), name, ".", t)
-		} else {
-			within(root, ".", 2, func(dir string, t time.Time) bool { note(dir, name, dir, t); return len(all) < maxRuns })
+		abs, err := filepath.Abs(name)
+		if err != nil {
+			abs = name
 		}
+		s.visit(root, ".", filepath.Base(abs), 2)
 		root.Close()
 	}
-	slices.SortStableFunc(all, func(a, b *folder) int {
-		return cmp.Or(times[b].Compare(times[a]), cmp.Compare(b.id, a.id))
+	slices.SortStableFunc(s.found, func(a, b *folder) int {
+		return cmp.Or(s.times[b].Compare(s.times[a]), cmp.Compare(b.id, a.id))
 	})
-	return all
+	return s.found
 }
 
-// within calls f for each run below dir, until f returns false. The argument deep limits the levels of subfolders.
-func within(root *os.Root, dir string, deep int, f func(dir string, t time.Time) bool) bool {
-	entries, err := fs.ReadDir(root.FS(), dir)
-	if err != nil {
-		return true
+// runSearch collects runs, and gives them distinct IDs.
+type runSearch struct {
+	found []*folder
+	taken map[string]bool
+	times map[*folder]time.Time
+}
+
+// visit adds the run in dir, or else those up to depth levels below it.
+func (s *runSearch) visit(root *os.Root, dir, id string, depth int) {
+	if written, ok := isRun(root, dir); ok {
+		s.add(&folder{id: id, root: root.Name(), dir: dir}, written)
+		return
 	}
+	for name, j := range launchedJobs(root, dir) {
+		s.add(&folder{id: launchedID(id, name), root: root.Name(), dir: j.dir, launched: true}, j.written)
+	}
+	if depth == 0 {
+		return
+	}
+	entries, _ := fs.ReadDir(root.FS(), dir) // A folder that cannot be read has no runs.
 	for _, e := range entries {
 		name := path.Join(dir, e.Name())
-		if st, err := root.Stat(name); err != nil || !st.IsDir() {
-			continue
-		}
-		if t, ok := isRun(root, name); ok {
-			if !f(name, t) {
-				return false
-			}
-		} else if deep > 1 && !within(root, name, deep-1, f) {
-			return false
+		if st, err := root.Stat(name); err == nil && st.IsDir() && len(s.found) < maxRuns {
+			s.visit(root, name, name, depth-1)
 		}
 	}
-	return true
+}
+
+func (s *runSearch) add(f *folder, written time.Time) {
+	base := f.id
+	for i := 2; s.taken[f.id]; i++ {
+		f.id = fmt.Sprintf("%s~%d", base, i)
+	}
+	s.taken[f.id] = true
+	s.times[f] = written
+	s.found = append(s.found, f)
 }
 
 // isRun reports whether a folder holds a run, and returns the time of the run's latest write.

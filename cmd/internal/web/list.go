@@ -69,8 +69,8 @@ var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: w
 // rowOf describes the run in a folder, without its fields and its group.
 func (s *Server) rowOf(f *folder) row {
 	e := f.end(false)
-	settings := s.jobFiles.get(f, rundir.JobFile, func() settings {
-		file, _ := f.small(rundir.JobFile) // A file that cannot be read counts as damaged.
+	settings := s.jobFiles.get(f, f.jobSource(), func() settings {
+		file, _ := f.jobFile() // A file that cannot be read counts as damaged.
 		return parseSettings(file)
 	})
 	r := row{ID: f.id, State: e.State, Level: levels[e.State], Accuracy: e.Value(measure.Accuracy), TestLoss: e.Value(measure.TestLoss),

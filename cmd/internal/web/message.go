@@ -170,6 +170,10 @@ func (r *run) say() watch.Verdict {
 	default:
 		v.Text = "Running"
 	}
+	if v.Command != "" && r.folder.launched {
+		v.Hint = "To resume, repeat the command that started the run."
+		v.Command = ""
+	}
 	if r.over && s.State == killed {
 		v = watch.Verdict{Level: watch.Stuck, Text: "Ended at " + at + " without a result", Hint: "The terminal shows the reason. Resume with:", Command: r.folder.resume()}
 	} else if r.over {
