@@ -209,3 +209,27 @@ func TestLoadOutlastsAnOutdatedRequest(t *testing.T) {
 		}
 	}
 }
+
+// A worker stands still while it loads a state, and another worker advances the rank. The state is gone then. Whatever
+// the application computes without it must not be sent, even if the rank has returned.
+func TestStateOfARankThatLeftAndReturned(t *testing.T) {
+	x := withStates(t, newServers)
+	x.s.LoadState(0, 0, x.now)
+	x.view()
+	x.view(0)
+	x.here(4)
+	x.s.LoadState(0, 0, x.now)
+	x.fromShard(0, wire.Header{Kind: wire.State, Code: wire.ErrGone}, nil)
+	if _, _, err := x.s.Loaded(0, 0); !errors.Is(err, wire.ErrGone) {
+		t.Errorf("the load ends with %v", err)
+	}
+	if err := x.pushState([]byte("from nothing"), nil); !errors.Is(err, ErrNotMine) || len(x.said(wire.Push)) > 0 {
+		t.Errorf("the outdated push ends with %v", err)
+	}
+	x.s.Take(x.now) // This returns the old parameters, so that the session pulls new ones.
+	x.tick(time.Millisecond)
+	x.give(4, all()...)
+	if w := x.take(); w.Step != 4 || len(w.Gained) != 1 {
+		t.Errorf("the next work has step %d and the gained ranks %v, want 4 and rank 0", w.Step, w.Gained)
+	}
+}

@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"tributary/comm/wire"
 	"tributary/internal/tier"
+	"tributary/job"
 	"tributary/round"
 )
 
@@ -65,6 +67,30 @@ func TestSlowLinkCarriesEachPieceOnce(t *testing.T) {
 		p.Faults.MinDelay, p.Faults.MaxDelay = 700*time.Millisecond, 700*time.Millisecond
 		if slow := play(t, p).StatePieces; fast != want || slow != want {
 			t.Errorf("%v: %d pieces over a fast network and %d over a slow one, want %d", closing, fast, slow, want)
+		}
+	}
+}
+
+func TestOnlyTheStateOfAMovedRankMayBeGone(t *testing.T) {
+	for name, c := range map[string]struct {
+		since  uint64
+		err    error
+		broken bool
+	}{
+		"gone after a move":   {since: 3, err: wire.ErrGone},
+		"gone without a move": {since: 2, err: wire.ErrGone, broken: true},
+		"empty after a move":  {since: 3, broken: true},
+	} {
+		w := &world{}
+		w.plan.OnLoss = job.Shrink
+		w.auth.led.Since = []uint64{c.since}
+		a := audit{w: w, clients: clientStates{kept: map[int][]keptState{0: {{state: "counted"}}}}}
+		x := &worker{begun: begun{view: 2}}
+		x.todo.Ranks = []int{0}
+		x.todo.Clients = []int{0}
+		a.stateLoaded(x, 0, nil, c.err)
+		if (w.fault != "") != c.broken {
+			t.Errorf("%s: the fault is %q", name, w.fault)
 		}
 	}
 }

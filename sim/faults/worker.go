@@ -247,7 +247,7 @@ func (x *worker) fetch() {
 			x.busy = false
 			return
 		}
-		x.w.audit.stateLoaded(x, r, state) // The state is empty if no committed step has included the rank.
+		x.w.audit.stateLoaded(x, r, state, err) // The state is empty if no committed step has included the rank.
 		x.states[r] = state
 		x.lacks = slices.DeleteFunc(x.lacks, func(y int) bool { return y == r })
 	}
