@@ -2,6 +2,7 @@
 
 import collections
 import copy
+import importlib.util
 import pickle
 import unittest
 
@@ -88,6 +89,15 @@ class OptimizerState(WithFaults):
         self.die_in_second_phase(7, 0, run)
         assert_same(run(), expected(adam, before_step=lambda o, step: reset(o[0]) if step in (4, 8) else None))
         self.assertEqual(self.said("changes the state"), [])
+
+    @unittest.skipUnless(importlib.util.find_spec("lightning_fabric"), "NOT RUN: Lightning is not installed")
+    def test_fabric_shows_the_state(self):
+        """Fabric's wrapper inherits from the optimizer's class, and forwards only the attributes that the class lacks."""
+        model = Layers()
+        optimizers = adam(model)
+        opt = self.wrap(model, optimizers, rule="external")
+        fabric = importlib.import_module("lightning_fabric").Fabric(accelerator="cpu", devices=1)
+        self.assertIs(fabric.setup_optimizers(opt).state, optimizers[0].state)
 
     def test_optimizer_of_an_earlier_job(self):
         def make(model):
