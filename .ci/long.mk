@@ -49,8 +49,8 @@ long-e2e-commands: ## real processes: commands, large clusters, and all other te
 long-pages: ## the commands of all pages
 	TRIBUTARY_LONG=1 $(MAKE) test-pages
 
-long-browser: ## all web pages in Chromium
-	TRIBUTARY_LONG=1 $(MAKE) test-browser
+long-browser: ## all web pages in Chromium; needs a PYTHON with torch
+	PYTHON="$(PYTHON)" TRIBUTARY_LONG=1 $(MAKE) test-browser
 
 long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 	.ci/lint-kubernetes

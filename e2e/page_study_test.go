@@ -225,7 +225,7 @@ func TestBrowserExampleStudy(t *testing.T) {
 	b, dir := newTab(t), t.TempDir()
 	python := cmp.Or(os.Getenv("PYTHON"), "python3")
 	if err := exec.Command(python, "-c", "import torch").Run(); err != nil {
-		t.Skipf("NOT RUN: %s has no torch; PYTHON names another interpreter", python)
+		t.Fatalf("%s has no torch; PYTHON names another interpreter", python)
 	}
 	root, err := filepath.Abs("..")
 	if err = cmp.Or(err, build()); err != nil {
