@@ -32,7 +32,7 @@ type folder struct {
 	root string // the folder that the user gave
 	dir  string // the run's path within root
 
-	launched bool // The folder is that of a [launchedJob].
+	launched bool // The job was started by `tributary run`, so the folder has a job record instead of a job file.
 }
 
 // at returns the path of the run's folder, for use in commands.
