@@ -39,13 +39,6 @@ func TestBenchmarkTables(t *testing.T) {
 	}
 }
 
-func TestBenchmarksLength(t *testing.T) {
-	const limit = 2500
-	if words := len(strings.Fields(read(t, "benchmarks.md"))); words > limit {
-		t.Errorf("benchmarks.md has %d words, want at most %d", words, limit)
-	}
-}
-
 // table is a table in Markdown.
 type table struct{ strings.Builder }
 

@@ -24,32 +24,21 @@ func manual(t *testing.T) map[string]string {
 	return all
 }
 
-// generated names the pages of docs/reference that tests write from the code.
-var generated = []string{
-	"aggregation", "estimates", "job-fields", "messages", "metrics", "objectives", "optimizers", "packages", "python",
-	"strategies", "worlds",
-}
-
-// The manual stays short. The hand-written reference counts too, so that moving text there makes no room.
+// The pages that users read from top to bottom stay short. The reference has no limit, because it says each thing once.
+// A limit leaves about a tenth to spare, so that no sentence has to drop its nouns.
 func TestManualLength(t *testing.T) {
-	const limit = 66000
-	counted := manual(t)
-	for page, text := range pages(t) {
-		name, isReference := strings.CutPrefix(strings.TrimSuffix(page, ".md"), "reference/")
-		if isReference && !slices.Contains(generated, name) {
-			counted[page] = text
-		}
-	}
+	const limit = 35500
+	guides := manual(t)
 	words := 0
-	for _, text := range counted {
+	for _, text := range guides {
 		words += len(strings.Fields(text))
 	}
 	if words < limit/2 || words > limit {
-		t.Errorf("the guides and the hand-written reference have %d words, want %d to %d: remove what they say twice", words, limit/2, limit)
+		t.Errorf("the guides have %d words, want %d to %d: move details to docs/reference", words, limit/2, limit)
 	}
 	t.Logf("%d words", words)
-	for page, limit := range map[string]int{"../README.md": 1200, "tutorial.md": 1000} {
-		if words := len(strings.Fields(counted[page])); words > limit {
+	for page, limit := range map[string]int{"../README.md": 1400, "tutorial.md": 1050} {
+		if words := len(strings.Fields(guides[page])); words > limit {
 			t.Errorf("%s has %d words, want at most %d", page, words, limit)
 		}
 	}

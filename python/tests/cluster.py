@@ -15,6 +15,8 @@ import unittest
 PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), "..", "..", "bin", "ps"))
 SOAK = os.environ.get("TRIBUTARY_SOAK") == "1"
 LONG = SOAK or os.environ.get("TRIBUTARY_LONG") == "1"
+# Tests wait this long for a process or a condition before they count it as hanging. It is beyond the reach of load.
+HANG_SECONDS = 300
 # Marks a test, or a class of tests, that only `make test-long` runs.
 
 
