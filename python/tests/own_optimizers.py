@@ -140,6 +140,30 @@ class Averaged(torch.optim.Optimizer):
             p.lerp_(z.sub_(p.grad, alpha=group["lr"]), 0.3)
 
 
+class Members:
+    """A wrapper with names like those of torch's own attributes. Each step uses the next of its two functions."""
+
+    def __init__(self, model, shrink=0.99, period=(2,), count=0):
+        self._optimizer_list = [torch.optim.Adam(model.layers.parameters(), lr=0.01)]
+        self._optimizer_scale = lambda: 1.0
+        self._warned_of_nothing = False
+        self.last = torch.optim.SGD(model.rare.parameters(), lr=0.1, momentum=0.9)
+        self.param_groups = [*self._optimizer_list[0].param_groups, *self.last.param_groups]
+        self.scales = [lambda: 1.0, lambda: 0.5]
+        self.config = {"shrink": shrink}
+        self.period = period
+        self.count = count
+
+    @torch.no_grad()
+    def step(self):
+        for optimizer in *self._optimizer_list, self.last:
+            optimizer.step()
+        self.count = (self.count + 1) % self.period[0]
+        self.scales.reverse()
+        for _, p in with_gradients(self) if self.count == 0 else ():
+            p.mul_(self.config["shrink"] ** self.scales[0]())
+
+
 class Layers(torch.nn.Module):
     """Has a layer for each optimizer of `all_five`, and a head that few batches use."""
 

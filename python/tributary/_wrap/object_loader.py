@@ -9,6 +9,7 @@ import torch
 from .._loop.objects import from_text
 from .object_state import (
     FACTORIES,
+    ONCE_LEFT_OUT,
     RANDOM,
     Memory,
     Surroundings,
@@ -28,13 +29,18 @@ class Loader:
     """Loads one description: first its bytes, into `memory`, and then its tree.
 
     Containers, objects and tensors are changed in place where they fit, because schedulers and wrappers share them.
+
+    Attributes:
+        lacking: The attributes that keep their values, because release 0.6.0 has left them out of the description.
     """
 
-    def __init__(self, tree: dict, surroundings: Surroundings, most_bytes: int) -> None:
-        """Raises ValueError if the description claims more than `most_bytes`."""
+    def __init__(self, tree: dict, surroundings: Surroundings, most_bytes: int, is_old: bool = False) -> None:
+        """Raises ValueError if the description claims more than `most_bytes`. `is_old` says that it is of 0.6.0."""
         if not 0 <= sum(abs(size) for size, _ in tree["storages"]) <= most_bytes:
             raise ValueError("the state has fewer bytes than its description")
         self._tree = tree
+        self._left_out = ONCE_LEFT_OUT if is_old else ()
+        self.lacking: list[str] = []
         self._around = surroundings
         self.memory = Memory()
         for size, like in tree["storages"]:
@@ -168,7 +174,10 @@ class Loader:
         before = fields_of(x)
         slots = slots_of(type(x))
         for name in [name for name, value in before.items() if name not in fields and not callable(value)]:
-            slots[name].__delete__(x) if name in slots else vars(x).pop(name)
+            if name.startswith(self._left_out):
+                self.lacking.append(f"{type(x).__name__}.{name}")
+            else:
+                slots[name].__delete__(x) if name in slots else vars(x).pop(name)
         for name, field in fields.items():
             value = self._value(field, before.get(name, _ABSENT))
             if value is not _ABSENT:
