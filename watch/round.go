@@ -71,6 +71,7 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Took, c.Examples, c.Loss = 0, 0, 0
+		c.Reason = ""
 	}
 }
 
@@ -101,6 +102,7 @@ type Drawn struct {
 	Examples int     `json:"examples"`
 	Loss     float64 `json:"loss"` // 0 unless it counted
 	Outcome  string  `json:"outcome"`
+	Reason   string  `json:"reason,omitempty"` // why a client with its own code has [Failed]; it quotes no data
 }
 
 // The outcomes of a client.

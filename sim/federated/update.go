@@ -2,6 +2,7 @@ package federated
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
@@ -39,6 +40,11 @@ func (u *update) make(ctx context.Context, clients population, beside []float32)
 	}
 	x.X, x.Beside = u.given[step], beside
 	trained, err := clients.train(ctx, u.core, step+1, &u.report, x)
+	if out := (*LeftOut)(nil); errors.As(err, &out) && u.terms.NullBad && u.terms.SecureSum == nil {
+		u.report.Outcome = watch.Failed
+		u.report.Reason = out.Reason
+		return nil
+	}
 	if err != nil {
 		return err
 	}
