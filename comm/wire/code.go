@@ -32,6 +32,7 @@ const (
 	ErrAhead              // the receiver lacks a decision that the sender refers to
 	ErrHalted             // the job stopped because of an error; Text says which
 	ErrDuplicate          // already part of the model, and acknowledged once more
+	ErrScripted           // the job's server is a script, which sites join with Attend
 	numCodes
 )
 
@@ -39,6 +40,7 @@ var codeText = [numCodes]string{
 	"ok", "stale term", "stale rank assignment", "stale worker process", "stale timeline", "not owner", "rank not assigned",
 	"name in use", "forbidden", "unknown job", "bad shape", "too large", "not finite", "busy", "late", "gone",
 	"read only", "round closed", "bad checksum", "bad encoding", "bad message", "receiver is behind", "job halted", "duplicate",
+	"served by a script",
 }
 
 // Error returns the code's short description.

@@ -38,7 +38,8 @@ func TestFields(t *testing.T) {
 		t.Errorf("%s (%d times), which wire.Uses does not list", what, n)
 	}
 	for kind := wire.Push; kind < wire.NumKinds; kind++ {
-		if !c.seen[kind] {
+		ofScripts := kind >= wire.Attend && kind <= wire.ParcelPiece // The tests of package sitelink check these.
+		if !c.seen[kind] && !ofScripts {
 			t.Errorf("no process has sent a %s: add a seed to simulate, or a step to runDrivers", wire.Uses[kind].Name)
 		}
 	}

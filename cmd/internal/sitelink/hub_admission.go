@@ -1,0 +1,70 @@
+package sitelink
+
+import (
+	"fmt"
+
+	"tributary/comm/wire"
+)
+
+// redirect answers a Join, with which every site begins. Only a site that knows the error code goes on with Attend, so
+// the text is for all other processes.
+func (h *Hub) redirect(m *wire.Message) {
+	h.send(m.Worker, &wire.Header{Kind: wire.Welcome, Job: h.opts.Job, Worker: m.Worker, Seq: m.Seq, Code: wire.ErrScripted,
+		Text: "the job's server is tributary.run_server, which only tributary.run_client can join; " +
+			"if this site runs that, upgrade tributary here"}, nil)
+}
+
+// attend answers a site's heartbeat, and offers the parcel that its process lacks.
+func (h *Hub) attend(m *wire.Message) {
+	s := h.byName[m.Worker]
+	if code, text := h.refusal(s, m); code != wire.OK {
+		if code == wire.ErrForbidden {
+			h.refused = text
+		}
+		h.send(m.Worker, &wire.Header{Kind: wire.Attend, Job: h.opts.Job, Submission: h.opts.Run, Run: h.nonce,
+			Incarnation: m.Incarnation, Code: code, Text: text}, nil)
+		return
+	}
+	if s.process.nonce != m.Incarnation {
+		h.replaceProcess(s, process{nonce: m.Incarnation, heard: h.now()})
+	}
+	h.hear(s)
+	answer := h.header(s)
+	answer.Kind = wire.Attend
+	answer.Rank = uint32(s.number) + 1
+	if c := s.call; c != nil && c.reply == nil {
+		answer.Step = c.number
+		answer.At = 1
+	}
+	h.send(s.name, answer, nil)
+	if m.Run != h.nonce { // The process takes parcels only after that answer.
+		return
+	}
+	s.process.ready = m.Submission == h.opts.Run
+	if parcel := h.current(s); parcel != nil && m.Step != parcel.number {
+		h.offer(s, parcel, never)
+	}
+}
+
+// TakeRefusal returns why a process was last refused for a mistake, or "" if none was since the previous call.
+func (h *Hub) TakeRefusal() (reason string) {
+	h.whileOpen(func() { reason, h.refused = h.refused, "" })
+	return reason
+}
+
+// refusal returns the reason why the process that has sent m cannot have the seat s, which is nil for an unknown name.
+func (h *Hub) refusal(s *seat, m *wire.Message) (wire.Code, string) {
+	switch {
+	case m.Submission != 0 && m.Submission != h.opts.Run:
+		return wire.ErrUnknownJob, "another run has this name now"
+	case m.Count != version || m.Incarnation == 0:
+		return wire.ErrForbidden, fmt.Sprintf("%q has version %d of the messages, and the script has %d: upgrade tributary where it is older", m.Worker, m.Count, version)
+	case s == nil:
+		return wire.ErrForbidden, fmt.Sprintf("%q is not among the sites of run_server: use a name from its argument sites=, or add this one in a new run", m.Worker)
+	case m.Rank != 0 && int(m.Rank-1) != s.number:
+		return wire.ErrForbidden, fmt.Sprintf("%q has number %d, its place in the sites of run_server, and asks for number %d: pass number=%[2]d, or leave it out", s.name, s.number, m.Rank-1)
+	case s.process.nonce != 0 && s.process.nonce != m.Incarnation && m.Replace == 0 && h.now()-s.process.heard < h.opts.Timeout:
+		return wire.ErrNameInUse, fmt.Sprintf("another process is connected as %q: end it, or pass replace=True", s.name)
+	}
+	return wire.OK, ""
+}

@@ -1,0 +1,238 @@
+package sitelink
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"tributary/comm"
+	"tributary/comm/wire"
+	"tributary/internal/pieces"
+	"tributary/internal/tier"
+)
+
+var long = randomBytes(1, 3*pieces.Len+5)
+
+// Each call reaches its site once and gets its own reply, although messages are lost and repeated.
+func TestLossyNetwork(t *testing.T) {
+	for seed := range uint64(tier.Pick(8, 100, 2000)) {
+		runRig(t, seed, 0.2, func(r *rig) {
+			h, _ := r.listen(7)
+			north, _ := r.mustJoin(LinkOptions{Site: "north"})
+			south, _ := r.mustJoin(LinkOptions{Site: "south"})
+			for round := range byte(4) {
+				a := r.call(h, 0, allocate, []byte{round}, long, nil)
+				b := r.call(h, 1, allocate, []byte{round, 1}, randomBytes(round, int(round)*pieces.Len))
+				r.echo(south)
+				r.echo(north)
+				r.wantEcho(a)
+				r.wantEcho(b)
+			}
+		})
+	}
+}
+
+// On a sound network no timer is needed, and a part that the site holds does not travel again.
+func TestPartsTravelOnce(t *testing.T) {
+	for _, model := range [][]byte{long, long[:100_000]} {
+		runRig(t, 0, 0, func(r *rig) {
+			began := time.Now()
+			h, _ := r.listen(7)
+			l, _ := r.mustJoin(LinkOptions{Site: "north"})
+			for round := range byte(3) {
+				c := r.call(h, 0, allocate, []byte{round}, model)
+				r.echo(l)
+				r.wantEcho(c)
+			}
+			if sent := r.sent("script"); sent > len(model)+1000 || time.Since(began) > 0 {
+				r.Errorf("the script has sent %d bytes in %v for a part of %d", sent, time.Since(began), len(model))
+			}
+		})
+	}
+}
+
+func TestSiteIsKilled(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		c := r.call(h, 0, allocate, []byte("fit"), long)
+		wantWait(r, h, "has not joined")
+		first, conn := r.mustJoin(LinkOptions{Site: "north"})
+		if _, err := r.next(first); err != nil {
+			r.Fatal(err)
+		}
+		wantWait(r, h, "is working on its call")
+		conn.kill()
+		if _, _, err := r.join(LinkOptions{Site: "north"}); err == nil || !strings.Contains(err.Error(), "pass replace=True") {
+			r.Fatalf("a second process within the timeout: %v", err)
+		}
+		wantWait(r, h, "is silent")
+		time.Sleep(10 * time.Second)
+		second, _ := r.mustJoin(LinkOptions{Site: "north"})
+		r.echo(second)
+		r.wantEcho(c)
+		second.Close()
+		r.call(h, 0, allocate, nil)
+		wantWait(r, h, "has left")
+	})
+}
+
+func wantWait(r *rig, h *Hub, state string) {
+	r.Helper()
+	synctest.Wait()
+	if waits := h.Waits(); len(waits) != 1 || waits[0].Site != "north" || waits[0].State != state {
+		r.Errorf("the hub waits for %v, want north, which %s", waits, state)
+	}
+}
+
+func TestReplacedProcessCannotAnswer(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		old, _ := r.mustJoin(LinkOptions{Site: "north", Replace: true})
+		c := r.call(h, 0, allocate, []byte("fit"), long)
+		call, _ := r.next(old)
+		next, _ := r.mustJoin(LinkOptions{Site: "north", Replace: true})
+		old.Reply(call, []byte("stale"))
+		if _, err := r.next(old); !errors.Is(err, ErrReplaced) {
+			r.Errorf("the old process got %v", err)
+		}
+		r.echo(next)
+		r.wantEcho(c)
+	})
+}
+
+// The numbers of a new script's calls begin again, and a reply to the old script's call must not answer one of them.
+func TestScriptIsKilled(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, conn := r.listen(7)
+		l, _ := r.mustJoin(LinkOptions{Site: "north"})
+		r.call(h, 0, allocate, []byte("round 5"))
+		stale, _ := r.next(l)
+		conn.kill()
+		h, conn = r.listen(7)
+		c := r.call(h, 0, allocate, []byte("round 4"), long)
+		time.Sleep(2 * quietAfter)
+		l.Reply(stale, []byte("stale"))
+		r.echo(l)
+		r.wantEcho(c)
+		conn.kill()
+		r.listen(8)
+		if _, err := r.next(l); !errors.Is(err, ErrOtherRun) {
+			r.Errorf("with a new run, the site got %v", err)
+		}
+	})
+}
+
+func TestSecondScriptIsIgnored(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		l, _ := r.mustJoin(LinkOptions{Site: "north"})
+		r.listen(8)
+		time.Sleep(time.Minute)
+		c := r.call(h, 0, allocate, long)
+		r.echo(l)
+		r.wantEcho(c)
+	})
+}
+
+func TestRefusals(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		for want, o := range map[string]LinkOptions{
+			"is not among the sites": {Site: "west"},
+			"pass number=1":          {Site: "south", Number: new(0)},
+		} {
+			if _, _, err := r.join(o); !errors.Is(err, wire.ErrForbidden) || !strings.Contains(err.Error(), want) || !strings.Contains(h.TakeRefusal(), want) {
+				r.Errorf("%s got %v, want %q at both ends", o.Site, err, want)
+			}
+		}
+		l, _ := r.mustJoin(LinkOptions{Site: "south", Number: new(1)})
+		if run, number := l.Seat(); run != 7 || number != 1 {
+			r.Errorf("south has number %d in run %d", number, run)
+		}
+	})
+}
+
+// A site knows its own subjects only. With them, it can neither fetch another site's call nor answer it, even if it
+// knows all nonces.
+func TestSitesAreApart(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		north, _ := r.mustJoin(LinkOptions{Site: "north"})
+		south, conn := r.mustJoin(LinkOptions{Site: "south"})
+		c := r.call(h, 0, allocate, long)
+		call, _ := r.next(north)
+		synctest.Wait()
+		before := r.sent("script")
+		for _, as := range []*Link{north, south} {
+			request := as.header()
+			call.parcel.ask(request, pieces.Due[partKey]{Request: pieces.Request{Ref: pieces.NewValue(long).Ref, Len: 100}})
+			conn.Publish(comm.CoordSubject(testJob, "south"), request, nil)
+			offer := as.header()
+			forged := outgoing{call.parcel.number, []pieces.Value{pieces.NewValue([]byte("forged"))}}
+			tail := forged.offer(offer, func(int) bool { return true })
+			conn.Publish(comm.CoordSubject(testJob, "south"), offer, tail)
+		}
+		synctest.Wait()
+		if sent := r.sent("script") - before; sent != 0 {
+			r.Errorf("the script has sent %d bytes to south", sent)
+		}
+		north.Reply(call, long)
+		r.wantEcho(c)
+	})
+}
+
+func TestBadReplyFailsOnlyItsCall(t *testing.T) {
+	errLarge := errors.New("too large")
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		north, _ := r.mustJoin(LinkOptions{Site: "north"})
+		south, _ := r.mustJoin(LinkOptions{Site: "south"})
+		other := r.call(h, 1, allocate, long)
+
+		c := r.call(h, 0, func([]uint64) ([][]byte, error) { return nil, errLarge }, long)
+		r.echo(north)
+		if err := <-c.err; !errors.Is(err, ErrBadReply) || !errors.Is(err, errLarge) || r.sent("north") > 100 {
+			r.Errorf("a large reply: %v after %d bytes", err, r.sent("north"))
+		}
+
+		c = r.call(h, 0, allocate, nil)
+		call, _ := r.next(north)
+		north.whileOpen(func() {
+			north.reply = &outgoing{call.parcel.number, []pieces.Value{{Ref: pieces.Ref{Len: uint64(len(long)), Sum: 1}, Data: long}}}
+		})
+		if err := <-c.err; !errors.Is(err, ErrBadReply) || !errors.Is(err, errChecksum) {
+			r.Errorf("a reply with another checksum: %v", err)
+		}
+
+		c = r.call(h, 0, allocate, []byte("next"), long)
+		r.echo(north)
+		r.wantEcho(c)
+		r.echo(south)
+		r.wantEcho(other)
+	})
+}
+
+func FuzzOffers(f *testing.F) {
+	parts := []pieces.Value{pieces.NewValue([]byte("{}")), {}, pieces.NewValue(long)}
+	f.Add(encodeOffers(parts, never))
+	f.Add(encodeOffers(parts, func(int) bool { return true }))
+	f.Add(bytes.Repeat([]byte{1}, 3*entryBytes))
+	f.Fuzz(func(t *testing.T, tail []byte) {
+		offers, err := decodeOffers(tail)
+		if err != nil {
+			return
+		}
+		var parts []pieces.Value
+		for _, o := range offers {
+			parts = append(parts, pieces.Value{Ref: o.ref, Data: o.data})
+		}
+		again := encodeOffers(parts, func(i int) bool { return offers[i].data != nil })
+		if !slices.Equal(again, tail) || len(offers) > maxParts {
+			t.Errorf("%x decodes to %d parts, which encode to %x", tail, len(offers), again)
+		}
+	})
+}
