@@ -40,6 +40,9 @@ type Plan struct {
 	// server's backups are removed and the backups of its primaries are promoted.
 	Backups         bool
 	FailoverTimeout time.Duration
+	// StreamAggregates makes primaries send their backups the aggregate of each chunk in place of the ranks' values, which
+	// are larger. It requires [AggregatesByChunk], and does not affect results.
+	StreamAggregates bool
 
 	// Preaggregate makes shards aggregate each chunk when its last rank arrives, in steps that include every rank and
 	// wait for global sums. Only the aggregate then stays in memory. It does not affect results.

@@ -58,6 +58,7 @@ var viewCases = []struct {
 	{[]Kind{News}, RosterDigest{9, 4}, optional(RosterDigestOf), Header{Digest: 9, Nanos: 4}},
 	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},
 	{[]Kind{Piece}, FileRange{Offset: 2, FileSize: 3}, always(FileRangeOf), Header{At: 2, Hi: 3}},
+	{[]Kind{Received}, LocalReaders{"a b"}, always(LocalReadersOf), Header{Processes: "a b"}},
 	{[]Kind{Received}, Receipt{Frames: 2, Buffer: 3}, always(ReceiptOf), Header{Seq: 2, Hi: 3}},
 	{[]Kind{Received}, DiskResult{Number: 2, Code: ErrGone, Text: "torn", Seal: 3}, always(DiskResultOf), Header{Step: 2, Code: ErrGone, Text: "torn", Source: 3}},
 	{[]Kind{AskDelta}, HeldChunk{Exists: true, Checksum: 3}, always(HeldChunkOf), Header{Pulled: 1, Source: 3}},

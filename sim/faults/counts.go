@@ -91,6 +91,13 @@ type Counts struct {
 	ClosesReplayed uint64 `json:"closes_replayed"` // commits of steps that an earlier timeline had already committed
 
 	OptimizersLoaded uint64 `json:"optimizers_loaded"` // states that a worker has assembled from the shares of all ranks
+
+	Aggregates    uint64 `json:"aggregates"`     // aggregates that primaries have sent in place of the ranks' values, after their first
+	ReadLocally   uint64 `json:"read_locally"`   // messages that backups have sent to the workers on their machines
+	StrikesBefore uint64 `json:"strikes_before"` // crashes of a replica before an aggregate
+	StrikesDuring uint64 `json:"strikes_during"`
+	StrikesAfter  uint64 `json:"strikes_after"`
+	StrikesOfBoth uint64 `json:"strikes_of_both"` // crashes of a primary after that of a worker whose values it may have withheld
 }
 
 func (c *Counts) add(o *Counts) {

@@ -18,6 +18,8 @@ type Backups struct {
 	// Ambush is the chance that a server crashes, pauses or is cut off right after a decision that starts a timeline, an
 	// election, a stop or a failover, or that records a checkpoint.
 	Ambush float64
+	// Strikes is the number of crashes that are aimed at the moments around an aggregate; see withheld.go.
+	Strikes int
 }
 
 func (p *Plan) hasBackups() bool { return p.Backups.Failover > 0 }

@@ -116,15 +116,15 @@ func (w *world) stopClocks() {
 	}
 }
 
-// broadcast sends parameters of shard k as a real server does. Workers with a direct connection always get them. The
-// other workers get them through the broker, but only if at least one of those workers serves a rank.
+// broadcast sends parameters of shard k as a real server does. Workers with a direct connection get them unless
+// they are excepted. All get them through the broker if a worker without such a connection serves a rank.
 func (s *server) broadcast(k int, o *shard.Out) {
 	w, broker := s.w, false
 	for _, m := range s.shards[k].Shard().Ledger().Ranks {
-		broker = broker || w.detours.has(s.name, m.Worker)
+		broker = broker || w.detours.has(s.name, m.Worker) && !slices.Contains(o.Except, m.Worker)
 	}
 	for _, n := range w.workers {
-		if broker || !w.detours.has(s.name, n.name) {
+		if broker || !w.detours.has(s.name, n.name) && !slices.Contains(o.Except, n.name) {
 			s.send(n.name, &o.H, o.Tail, o.Stays, n.hear)
 		}
 	}

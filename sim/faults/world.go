@@ -131,8 +131,9 @@ type world struct {
 	memory      memory        // simulates the shared memory between servers and workers
 	detours     detours
 	severed     map[[2]string]time.Duration // by sender and receiver, when a broken replication stream recovers
-	stopped     bool                        // The job has stopped at an operator's request.
-	resumed     bool                        // The job was resumed after the operator had stopped it.
+	strikes     strikes
+	stopped     bool // The job has stopped at an operator's request.
+	resumed     bool // The job was resumed after the operator had stopped it.
 	study       study
 	failed      bool // The job has halted because a round failed repeatedly.
 	operating   bool // An operator's command is under way.
