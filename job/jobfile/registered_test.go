@@ -60,16 +60,19 @@ func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 	}
 }
 
-// Only a simulation can correct the steps of the user's own loop.
+// Sites correct the steps of the user's own loop. Release 0.6.0 cannot, and no strategy of that kind hides its updates.
 func TestOwnLoopsAtRealSites(t *testing.T) {
-	for field, want := range map[string]string{"strategy: SCAFFOLD": "strategy: SCAFFOLD", "strategy: FedDyn": "strategy: FedDyn",
-		"strategy: FedNova": "strategy: FedNova", "aggregate: {rule: fednova}": "aggregate.rule: fednova"} {
-		s, err := Parse([]byte(customClients + "federated: {local: {loss: start}}\n" + field))
+	for _, field := range []string{"strategy: SCAFFOLD", "strategy: FedDyn", "strategy: FedNova", "aggregate: {rule: fednova}"} {
+		file := customClients + "federated: {local: {loss: start}}\n" + field
+		s, err := Parse([]byte(file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.OnCluster(); err == nil || !strings.HasPrefix(err.Error(), want+" changes the local steps") {
-			t.Errorf("%s: got %v", field, err)
+		if err := s.OnCluster(); err != nil || s.ReadableBy(10) || !s.ReadableBy(job.MaxFormat()) {
+			t.Errorf("%s: got %v, and readable by release 0.6.0: %v", field, err, s.ReadableBy(10))
+		}
+		if _, err := Parse([]byte(file + "\nprivacy: {epsilon: 2, delta: 1e-4, clip: 1}")); err == nil || !strings.Contains(err.Error(), "privacy") {
+			t.Errorf("%s with privacy: got %v", field, err)
 		}
 	}
 }

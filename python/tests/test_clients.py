@@ -210,7 +210,7 @@ class Clients(ClusterCase):
         with self.assertLogs("tributary", "WARNING") as logs:
             tributary.submit("strict", Regression(0), federated=federated(2, 3))
         self.assertIn("federated.rounds from 2 to 3", logs.output[0])
-        with self.assertRaisesRegex(tributary.Invalid, "^strategy: SCAFFOLD .*built-in models"):
+        with self.assertRaisesRegex(tributary.Invalid, "^strategy: SCAFFOLD .*TorchClient"):
             tributary.submit("other", Regression(0), strategy="SCAFFOLD")
         with self.assertRaisesRegex(tributary.Invalid, "name="):
             tributary.run_client("strict", Regression(0))

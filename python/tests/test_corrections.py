@@ -15,7 +15,7 @@ import torch
 from torch.nn.functional import cross_entropy
 
 import tributary
-from cluster import Cluster, long
+from cluster import long
 from drifting import CLIENTS, clients, from_the_paper, lightning_loop, plain_loop, sgd
 from sites import Regression
 from test_simulate import InFolder
@@ -171,15 +171,6 @@ class Corrections(InFolder):
             with logged() as said:
                 digests = {simulate(strategy, processes=n).digest for n in (None, 1, 3)}
             self.assertEqual((len(digests), said), (1, []), strategy)
-
-    @long
-    def test_real_sites_are_refused(self):
-        cluster = Cluster()
-        self.addCleanup(cluster.close)
-        for strategy in STRATEGIES:
-            with self.assertRaisesRegex(tributary.Invalid, f"^strategy: {strategy} changes the local steps, .* or tributary.simulate"):
-                tributary.submit("sites", clients()(0), strategy=strategy, nats=cluster.nats)
-            self.assertEqual(len(simulate(strategy, rounds=1).rounds), 1)
 
     def test_refusals(self):
         def on_a_copy(model, data, optimizer):

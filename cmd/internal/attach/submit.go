@@ -12,6 +12,9 @@ import (
 // submitFederated creates a federated job for clients to join, or applies the parent's settings if the job exists.
 func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error) {
 	described, initial, err := p.newFederatedJob(q)
+	if err == nil {
+		err = checkCorrects(described.Spec, q)
+	}
 	if err == nil && described.Spec.Model.Init != "" {
 		err = p.writeParams(initial) // p.find, below, uploads the initial parameters from shared memory.
 	}

@@ -1,12 +1,13 @@
-"""Passes parameters through the lanes of a simulation (cmd/internal/attach/lanes.go)."""
+"""Passes parameters through the lanes of a simulation or a site (cmd/internal/attach/lanes.go)."""
 
+import sys
 from typing import Any, Optional
 
 import numpy as np
 
 from ..errors import Invalid
 from .client_arrays import Arrays
-from .client_calls import Calls
+from .client_calls import Calls, is_idle
 from .shared_models import is_torch_client
 
 
@@ -35,13 +36,15 @@ class Lane(Calls):
         self._latest = given
 
     @classmethod
-    def within(cls, memory: Any, arrays: Arrays, call: dict) -> "Lane":
+    def within(cls, memory: Any, arrays: Arrays, call: dict, secret_seeds: bool = False) -> "Lane":
         """Returns the lane of a call in the memory that the Go worker shares."""
         given = np.frombuffer(memory, np.float32, arrays.size, call["lane"]["params"])
         trained = np.frombuffer(memory, np.float32, arrays.size, call["lane"]["trained"])
         offsets = (call.get("correction", {}).get(name) for name in ("shift", "mean"))
         shift, mean = (np.frombuffer(memory, np.float32, arrays.size, at) if at else None for at in offsets)
-        return cls(arrays, given, trained, shift, mean)
+        lane = cls(arrays, given, trained, shift, mean)
+        lane.secret_seeds = secret_seeds
+        return lane
 
     @classmethod
     def apart(cls, arrays: Arrays, given: np.ndarray, shift: Optional[np.ndarray]) -> "Lane":
@@ -57,18 +60,15 @@ class Lane(Calls):
         asked = call.get("correction")
         if asked is None:
             return super().invoke(client, call)
-        if not is_torch_client(client):
-            raise Invalid(
-                f"{asked['strategy']} works on the steps of a torch optimizer, and a {type(client).__name__} does not "
-                "show its model: return tributary.TorchClient(model, train) from make_client"
-            )
+        check_correctable(client, asked["strategy"])
         from .corrections import Correction, Vectors
 
         vectors = Vectors(self.given, self.shift, self.mean if "mean" in asked else None)
         correction = Correction(client, self.arrays, vectors, asked)
         with correction.applied():
             result = super().invoke(client, call)
-        self.observed["steps"] = correction.finish()
+        if not is_idle(result):  # A client without examples takes no step, and its update is left out.
+            self.observed["steps"] = correction.finish()
         return result
 
     def vector(self) -> np.ndarray:
@@ -79,3 +79,17 @@ class Lane(Calls):
         """Puts arrays into `trained`. `source` names their origin in errors."""
         self._latest = self.trained
         super().write(arrays, source)
+
+
+def check_correctable(client: object, strategy: str) -> None:
+    """Raises `Invalid` unless the strategy can correct the steps of the client."""
+    if not is_torch_client(client):
+        raise Invalid(
+            f"{strategy} works on the steps of a torch optimizer, and a {type(client).__name__} does not "
+            "show its model: use tributary.TorchClient(model, train) as the client"
+        )
+    if not hasattr(sys.modules["torch.optim.optimizer"], "register_optimizer_step_pre_hook"):
+        raise Invalid(
+            f"{strategy} needs hooks on optimizers, which torch {sys.modules['torch'].__version__} lacks: "
+            "install torch 2.0 or later"
+        )
