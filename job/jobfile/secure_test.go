@@ -49,6 +49,7 @@ func TestSecureSumRefusals(t *testing.T) {
 		"strategy=SCAFFOLD":                          state,
 		"strategy=FedDyn":                            state,
 		"strategy=MimeLite":                          state,
+		"strategy=FedNova":                           each,
 	} {
 		s := secureSpec(t)
 		if err := Apply(s, set); err != nil {
