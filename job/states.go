@@ -17,7 +17,7 @@ func (r *Record) LargeStateBytes() int64 {
 		return r.Resolved.StateBytes
 	}
 	s := r.Spec
-	if !s.IsDecentralized() && (s.OwnWorkers() || s.IsSearch() || !s.KeepsStates()) {
+	if !s.IsDecentralized() && (s.OwnWorkers() && !s.KeepsClients() || s.IsSearch() || !s.KeepsStates()) {
 		return 0
 	}
 	l, err := layout.New(r.Tensors, s.Chunk)

@@ -1,4 +1,4 @@
-"""Carries large values from the hook `configure` to `fit`, beside the config, which is JSON and a part of the record."""
+"""Carries large values from the hook `configure` to `fit`, beside the config, which is recorded as JSON."""
 
 from typing import Any, Mapping
 
