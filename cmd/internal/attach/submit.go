@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"slices"
 
+	"tributary/cmd/internal/sitelink"
+	"tributary/comm"
 	"tributary/job"
 )
 
@@ -14,6 +16,9 @@ func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error)
 	described, initial, err := p.newFederatedJob(q)
 	if err == nil {
 		err = checkCorrects(described.Spec, q)
+	}
+	if err == nil && sitelink.IsServed(ctx, comm.Raw(p.Control), described.Name) {
+		err = nameServed(described.Name)
 	}
 	if err == nil && described.Spec.Model.Init != "" {
 		err = p.writeParams(initial) // p.find, below, uploads the initial parameters from shared memory.

@@ -59,6 +59,7 @@ type process struct {
 // openCall is a call that waits for its reply.
 type openCall struct {
 	outgoing
+	began time.Duration
 	room  Room
 	reply *incoming // nil until the site has offered it
 	err   error
@@ -87,7 +88,7 @@ func (h *Hub) Close() error { return h.stop() }
 // Call sends parts to a site, and returns the parts of its reply in the buffers that room has returned. It waits until
 // ctx ends, and repeats the call for each new process of the site. A site has one call at a time.
 func (h *Hub) Call(ctx context.Context, site int, parts []pieces.Value, room Room) ([][]byte, error) {
-	s, c := h.seats[site], &openCall{room: room, done: make(chan struct{})}
+	s, c := h.seats[site], &openCall{began: h.now(), room: room, done: make(chan struct{})}
 	h.whileOpen(func() {
 		h.latest++
 		c.outgoing = outgoing{h.latest, parts}
@@ -242,39 +243,4 @@ func (h *Hub) askForPieces() {
 		s.call.reply.ask(header, due)
 		h.send(s.name, header, nil)
 	}
-}
-
-// A Wait is a site whose call has no reply yet.
-type Wait struct {
-	Site   string
-	Absent bool   // Absent is true if the site has no process that answers.
-	State  string // State says what the site is doing, such as "has not joined".
-}
-
-// Waits lists the sites whose calls are under way.
-func (h *Hub) Waits() (waits []Wait) {
-	h.whileOpen(func() {
-		for _, s := range h.seats {
-			if s.call != nil {
-				waits = append(waits, s.wait(h.now()))
-			}
-		}
-	})
-	return waits
-}
-
-func (s *seat) wait(now time.Duration) Wait {
-	switch p := &s.process; {
-	case p.left:
-		return Wait{s.name, true, "has left"}
-	case p.nonce == 0:
-		return Wait{s.name, true, "has not joined"}
-	case now-p.heard > 2*quietAfter:
-		return Wait{s.name, true, "is silent"}
-	case !p.ready:
-		return Wait{s.name, false, "is joining"}
-	case s.call.reply != nil:
-		return Wait{s.name, false, fmt.Sprintf("has sent %.0f %% of its reply", 100*s.call.reply.share())}
-	}
-	return Wait{s.name, false, "is working on its call"}
 }

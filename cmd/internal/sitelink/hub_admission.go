@@ -46,8 +46,8 @@ func (h *Hub) attend(m *wire.Message) {
 	}
 }
 
-// TakeRefusal returns why a process was last refused for a mistake, or "" if none was since the previous call.
-func (h *Hub) TakeRefusal() (reason string) {
+// takeRefusal returns why a process was last refused for a mistake, or "" if none was since the previous call.
+func (h *Hub) takeRefusal() (reason string) {
 	h.whileOpen(func() { reason, h.refused = h.refused, "" })
 	return reason
 }

@@ -3,6 +3,7 @@ package sitelink
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -83,7 +84,7 @@ func TestSiteIsKilled(t *testing.T) {
 func wantWait(r *rig, h *Hub, state string) {
 	r.Helper()
 	synctest.Wait()
-	if waits := h.Waits(); len(waits) != 1 || waits[0].Site != "north" || waits[0].State != state {
+	if waits := h.waits(); len(waits) != 1 || waits[0].site != "north" || waits[0].state != state {
 		r.Errorf("the hub waits for %v, want north, which %s", waits, state)
 	}
 }
@@ -145,7 +146,7 @@ func TestRefusals(t *testing.T) {
 			"is not among the sites": {Site: "west"},
 			"pass number=1":          {Site: "south", Number: new(0)},
 		} {
-			if _, _, err := r.join(o); !errors.Is(err, wire.ErrForbidden) || !strings.Contains(err.Error(), want) || !strings.Contains(h.TakeRefusal(), want) {
+			if _, _, err := r.join(o); !errors.Is(err, wire.ErrForbidden) || !strings.Contains(err.Error(), want) || !strings.Contains(h.takeRefusal(), want) {
 				r.Errorf("%s got %v, want %q at both ends", o.Site, err, want)
 			}
 		}
@@ -213,6 +214,46 @@ func TestBadReplyFailsOnlyItsCall(t *testing.T) {
 		r.wantEcho(c)
 		r.echo(south)
 		r.wantEcho(other)
+	})
+}
+
+func TestReportNamesAbsentSites(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		said := make(chan string, 100)
+		go h.Report(r.Context(), func(text string) { said <- text })
+		r.mustJoin(LinkOptions{Site: "north"})
+		r.call(h, 0, allocate, nil)
+		time.Sleep(sayBusy / 2)
+		if len(said) > 0 {
+			r.Errorf("a site that works is reported: %s", <-said)
+		}
+		r.call(h, 1, allocate, nil)
+		const want = `waiting for site "south", which has not joined; site "north", which is working on its call`
+		if text := <-said; text != want {
+			r.Errorf("got %q", text)
+		}
+		if time.Sleep(30 * time.Minute); len(said) < 5 || len(said) > 12 {
+			r.Errorf("%d reports in half an hour", len(said))
+		}
+	})
+}
+
+// Deliver waits longer for a site that is connected than for an absent one.
+func TestDeliver(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		north, _ := r.mustJoin(LinkOptions{Site: "north"})
+		go func() {
+			call, _ := r.next(north)
+			time.Sleep(2 * time.Minute)
+			north.Reply(call)
+		}()
+		began := time.Now()
+		got := maps.Collect(h.Deliver(r.Context(), []int{0, 1}, []pieces.Value{pieces.NewValue(long)}, time.Minute, time.Hour))
+		if took := time.Since(began); !maps.Equal(got, map[int]bool{0: true, 1: false}) || took > 3*time.Minute {
+			r.Errorf("got %v after %v", got, took)
+		}
 	})
 }
 

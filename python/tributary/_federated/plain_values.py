@@ -14,6 +14,7 @@ import numpy as np
 
 MARK = b"TRIBNDS1"
 PREFIX = len(MARK) + 8
+FOREIGN_TEXT = 16 << 20  # limits the JSON text of another party, because parsing it takes many times its size
 
 MAPPINGS: dict[str, Any] = {"dict": dict, "OrderedDict": collections.OrderedDict, "Counter": collections.Counter}
 SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set, "frozenset": frozenset}
@@ -34,21 +35,30 @@ class Malformed(Exception):
     """Bytes are not a result of `encode`."""
 
 
-def encode(values: dict) -> list[np.ndarray]:
-    """Returns the encoding in parts, which are arrays of bytes. They may share memory with the values."""
-    encoder = _Encoder()
+def encode(values: dict, foreign: bool = False) -> list[np.ndarray]:
+    """Returns the encoding in parts, which are arrays of bytes. They may share memory with the values.
+
+    With `foreign`, a value that occurs twice is encoded twice, and tensors arrive on the CPU.
+    """
+    encoder = _Encoder(foreign)
     text = json.dumps(encoder.node(values, "")).encode()
     return [np.frombuffer(MARK + len(text).to_bytes(8, "little") + text, np.uint8), *encoder.parts]
 
 
-def decode(read_into: ReadInto, size: int) -> dict:
-    """Returns the values of an encoding with `size` bytes."""
-    decoder = _Decoder(read_into, size)
+def decode(read_into: ReadInto, size: int, foreign: bool = False) -> dict:
+    """Returns the values of an encoding with `size` bytes.
+
+    With `foreign`, the bytes come from a party that is not trusted, so time and memory must be in proportion to them.
+    """
+    decoder = _Decoder(read_into, size, foreign)
     prefix = decoder.take(PREFIX).tobytes()
     if not prefix.startswith(MARK):
         raise Malformed("it has an unknown format: upgrade this package")
+    length = int.from_bytes(prefix[len(MARK) :], "little")
+    if foreign and length > FOREIGN_TEXT:
+        raise Malformed(f"its values other than arrays take {length} bytes, and the limit is {FOREIGN_TEXT}")
     try:
-        values = decoder.value(json.loads(decoder.take(int.from_bytes(prefix[len(MARK) :], "little")).tobytes()))
+        values = decoder.value(json.loads(decoder.take(length).tobytes()))
     except Malformed:
         raise
     except Exception as e:  # numpy and torch raise many kinds, also for a device that this machine lacks.
@@ -59,7 +69,8 @@ def decode(read_into: ReadInto, size: int) -> dict:
 
 
 class _Encoder:
-    def __init__(self) -> None:
+    def __init__(self, foreign: bool) -> None:
+        self._foreign = foreign
         self.parts: list[np.ndarray] = []
         self._numbers: dict[int, int] = {}  # by the id of each finished value that may occur again
         self._open: set[int] = set()  # the ids of the containers around the current value
@@ -68,7 +79,7 @@ class _Encoder:
         """Returns the JSON value of x. An object that occurs twice stays one object, as in a pickle."""
         if x is None or type(x) in (bool, int, float, str):
             return x
-        if id(x) in self._numbers:
+        if id(x) in self._numbers and not self._foreign:
             return ["same", self._numbers[id(x)]]
         if id(x) in self._open:
             raise Unsupported(path, "container that contains itself")
@@ -118,7 +129,7 @@ class _Encoder:
         dense = t.detach().permute(order).to("cpu").resolve_conj().resolve_neg().contiguous()
         if dense.numel():
             self.parts.append(dense.as_strided((dense.numel(),), (1,)).view(torch.uint8).numpy())
-        device = t.device
+        device = torch.device("cpu") if self._foreign else t.device
         if device.type == "cuda" and device.index == torch.cuda.current_device():
             device = "cuda"  # The node's next process may have another GPU.
         dtype = str(t.dtype).removeprefix("torch.")
@@ -126,7 +137,8 @@ class _Encoder:
 
 
 class _Decoder:
-    def __init__(self, read_into: ReadInto, size: int) -> None:
+    def __init__(self, read_into: ReadInto, size: int, foreign: bool) -> None:
+        self._foreign = foreign
         self._read_into = read_into
         self._size = size
         self._at = 0
@@ -150,7 +162,7 @@ class _Decoder:
         """Returns the value that a result of `_Encoder.node` describes."""
         if type(node) is not list:
             return node
-        if node[0] == "same":
+        if node[0] == "same" and not self._foreign:  # Nested references take exponential time to hash or to print.
             return self._finished[node[1]]
         x = self._new_value(*node)
         self._finished.append(x)
@@ -199,6 +211,8 @@ class _Decoder:
     def _tensor(self, dtype: str, shape: list, order: list, device: str, grad: bool, parameter: bool) -> Any:
         import torch
 
+        if self._foreign and device != "cpu":
+            raise Malformed("it has a tensor that is not on the CPU")
         kind = getattr(torch, dtype)
         self._check_room(math.prod(shape) * torch.empty(0, dtype=kind, device="cpu").element_size())
         dense = torch.empty(shape, dtype=kind, device="cpu")

@@ -1,0 +1,200 @@
+package attach
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/sitelink"
+	"tributary/comm"
+	"tributary/internal/pieces"
+	"tributary/job"
+	"tributary/sim/federated"
+)
+
+// serveSites runs a simulation whose clients are real sites, and then offers them the final parameters.
+func (p *parent) serveSites(ctx context.Context, q *request) (r reply, err error) {
+	if err := checkSiteNames(q.Sites); err != nil {
+		return r, errUsage.wrap(err)
+	}
+	s := &siteServer{remoteSites: remoteSites{parent: p, names: q.Sites, collects: slices.Contains(q.Hooks, "aggregate")}, request: q}
+	s.calls, s.fail = context.WithCancelCause(ctx)
+	defer s.close()
+	r, err = p.runCustom(ctx, q, s)
+	if cause := context.Cause(s.calls); err != nil && cause != nil {
+		return r, cause // The other lanes only repeat it.
+	} else if err != nil {
+		return r, err
+	}
+	return r, s.offerFinal()
+}
+
+func checkSiteNames(names []string) error {
+	if len(names) == 0 || len(names) > maxLanes {
+		return fmt.Errorf("sites has %d names: want 1 to %d", len(names), maxLanes)
+	}
+	for i, name := range names {
+		switch err := comm.ValidToken(name); {
+		case err != nil:
+			return fmt.Errorf("sites: %w", err)
+		case comm.ReservedWorker(name):
+			return fmt.Errorf("sites: the name %q is reserved for servers: choose another", name)
+		case slices.Index(names, name) < i:
+			return fmt.Errorf("sites has %q twice: give each site its own name", name)
+		}
+	}
+	return nil
+}
+
+// siteServer makes the parent the server of real sites. It implements [clientHost].
+type siteServer struct {
+	remoteSites
+	request  *request
+	greeting []byte
+	run      *servedRun
+	release  func() // gives up the job's name; nil until it is claimed
+	reporter sync.WaitGroup
+}
+
+// admit implements [clientHost].
+func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error) {
+	spec := c.Record.Spec
+	if err := checkServable(spec, len(s.names)); err != nil {
+		return errUsage.wrap(err)
+	}
+	if err := checkCorrects(spec, s.request); err != nil {
+		return err
+	}
+	if e := spec.Encoding; e.Push != job.F32 || e.Pull != job.F32 {
+		s.parent.warn("under run_server, encoding rounds the values as in simulate, but they travel as float32: to save traffic, use tributary.submit")
+	}
+	s.params = len(c.Initial)
+	rec := *c.Record
+	rec.FrozenDigests = s.request.FrozenDigests
+	if s.greeting, err = rec.Encode(); err != nil {
+		return err
+	}
+	return s.claim(ctx, spec.Name)
+}
+
+// checkServable returns an error unless a script can be the server of the job for that number of sites.
+func checkServable(spec *job.Spec, sites int) error {
+	switch f := &spec.Federated; {
+	case !spec.IsFederated() || spec.IsPrivate() || spec.HasSecureSum() || f.Latency != (job.Latency{}):
+		return errors.New("run_server takes no job with decentralized, privacy, secure_sum or federated.latency")
+	case spec.Closing.Impatient() || f.Invite > 1:
+		return errors.New("strategy: it commits rounds without the slow sites, and run_server waits for every invited site: use tributary.submit, or another strategy")
+	case f.Clients != sites:
+		return fmt.Errorf("federated.clients is %d, and sites has %d names: leave that field out", f.Clients, sites)
+	}
+	return nil
+}
+
+// claim reserves the job's name, unless a stored job or another script has it.
+func (s *siteServer) claim(ctx context.Context, name string) error {
+	store, err := s.parent.Authority(ctx)
+	if err == nil {
+		_, err = admin.Job(ctx, store, name)
+	}
+	noStore := errors.Is(err, jetstream.ErrJetStreamNotEnabled) || errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount) || store == nil && errors.Is(err, nats.ErrNoResponders)
+	switch {
+	case err == nil:
+		return errOther.errorf("the cluster has a submitted job %q: choose another name, or call tributary.delete(%[1]q) first", name)
+	case !errors.Is(err, admin.ErrNoJob) && !noStore:
+		return fmt.Errorf("checking that no job is named %q: %w", name, err)
+	}
+	s.release, err = sitelink.Claim(ctx, comm.Raw(s.parent.Control), name, func() { s.fail(nameServed(name)) })
+	if errors.Is(err, sitelink.ErrNameTaken) {
+		return nameServed(name)
+	}
+	return err
+}
+
+func nameServed(name string) error {
+	return errOther.errorf("a running run_server has the name %q: choose another name, or end that script first", name)
+}
+
+// enter implements [clientHost].
+func (s *siteServer) enter(dir string) (err error) {
+	if s.run, err = openServedRun(dir, s.names); err != nil {
+		return err
+	}
+	p := s.parent
+	s.hub, err = sitelink.Listen(sitelink.HubOptions{Conn: p.Control, Job: p.spec.Name, Run: s.run.ID, Sites: s.names,
+		Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker)})
+	if err == nil {
+		s.reporter.Go(func() { s.hub.Report(s.calls, p.waiting) })
+	}
+	return err
+}
+
+// openLanes implements [clientHost]. With a lane for each site, no call waits for another one.
+func (s *siteServer) openLanes(states *simulatedStates, _ int) (lanes []federated.Lane, _ error) {
+	s.states = states
+	for range s.names {
+		lanes = append(lanes, &remoteLane{sites: &s.remoteSites})
+	}
+	return lanes, nil
+}
+
+func (s *siteServer) close() {
+	s.fail(nil)
+	s.reporter.Wait()
+	if s.hub != nil {
+		_ = s.hub.Close() // It fails only if the connection has ended.
+	}
+	if s.release != nil {
+		s.release()
+	}
+}
+
+// finalPatience limits the time that a connected site has for fetching the final parameters.
+const finalPatience = 10 * time.Minute
+
+// offerFinal sends the parameters in shared memory to the sites that lack them. It waits for an absent site for
+// timeouts.worker, and warns of the sites that it has not reached.
+func (s *siteServer) offerFinal() error {
+	params := make([]float32, s.params)
+	if err := s.parent.readParams(params); err != nil {
+		return err
+	}
+	head, err := json.Marshal(remoteCall{Method: methodFinal})
+	if err != nil {
+		return err
+	}
+	parts := make([]pieces.Value, parcelParts)
+	parts[headPart] = pieces.NewValue(head)
+	parts[modelPart] = pieces.NewValue(raw(params))
+	var lacking []int
+	for number, name := range s.names {
+		if !slices.Contains(s.run.Delivered, name) {
+			lacking = append(lacking, number)
+		}
+	}
+	absence := time.Duration(s.parent.spec.Timeouts.Worker)
+	var missed []string
+	for number, delivered := range s.hub.Deliver(s.calls, lacking, parts, absence, max(absence, finalPatience)) {
+		if !delivered {
+			missed = append(missed, s.names[number])
+			continue
+		}
+		s.run.Delivered = append(s.run.Delivered, s.names[number])
+		if err := s.run.save(); err != nil {
+			s.parent.warn(fmt.Sprintf("the run has finished, but the sites that have its result are not recorded: %v", err))
+		}
+	}
+	if len(missed) > 0 {
+		slices.Sort(missed)
+		s.parent.warn(fmt.Sprintf("these sites have not fetched the final parameters: %s; run_server with resume=True offers them again", strings.Join(missed, ", ")))
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package attach
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/rundir"
+)
+
+// sitesFile holds the [servedRun] in the folder of a run of run_server.
+const sitesFile = "sites.json"
+
+const sitesFormat = 1
+
+// servedRun is what a run of run_server stores beside the files of a simulation.
+type servedRun struct {
+	Format int `json:"format"`
+	// ID is random. It names the sites' folders, so that a new run never reads the states of an old one.
+	ID    uint64   `json:"id,string"`
+	Sites []string `json:"sites"`
+	// Delivered lists the sites that have got the final parameters.
+	Delivered []string `json:"delivered,omitempty"`
+
+	path string
+}
+
+// openServedRun reads the file of the run in dir, or writes it if the run has not begun.
+func openServedRun(dir string, sites []string) (*servedRun, error) {
+	path, err := filepath.Abs(filepath.Join(dir, sitesFile))
+	if err != nil {
+		return nil, err
+	}
+	r := &servedRun{path: path}
+	text, err := os.ReadFile(path)
+	missing := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case missing && (rundir.Exists(filepath.Join(dir, rundir.StateFile)) || hasFinished(dir)):
+		return nil, errUsage.errorf("the run in %s has no %s, so it is a simulation: resume it with simulate, or choose another dir=", dir, sitesFile)
+	case missing:
+		r.Format = sitesFormat
+		r.ID = rand.Uint64() | 1
+		r.Sites = sites
+		return r, r.save()
+	case err != nil:
+		return nil, err
+	}
+	switch err := json.Unmarshal(text, r); {
+	case r.Format > sitesFormat:
+		return nil, fmt.Errorf("%s was written by a newer version: upgrade tributary", path)
+	case err != nil || r.ID == 0:
+		return nil, errUsage.errorf("%s is damaged, and the sites' states depend on it: restore it from a copy, or choose another dir=", path)
+	case !slices.Equal(r.Sites, sites):
+		return nil, errUsage.errorf("the run in %s has the sites %.200s: pass the same ones in that order, or choose another dir=", dir, strings.Join(r.Sites, ", "))
+	}
+	return r, nil
+}
+
+func (r *servedRun) save() error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return checkpoint.WriteFile(r.path, append(text, '\n'))
+}
+
+// refuseServedRun returns an error if the run in dir has real sites, whose states a simulation would lack.
+func refuseServedRun(dir string) error {
+	if rundir.Exists(filepath.Join(dir, sitesFile)) {
+		return errUsage.errorf("the run in %s has real sites: resume it with run_server, or choose another dir=", dir)
+	}
+	return nil
+}
