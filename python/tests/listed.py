@@ -230,8 +230,8 @@ class Machines(Launch):
         said = subprocess.check_output([*self.program, "model", "fit"], cwd=home, env=self.env, text=True)
         return re.search(r"digest (\w+)", said)[1]
 
-    def wait_for_whole_checkpoints(self):
-        self.wait_for("whole checkpoints", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in range(3)))
+    def wait_for_local_backups(self):
+        self.wait_for("local backups", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in range(3)))
 
     def reach(self, step, checkpoint=10, on=0):
         """Lets the job train up to a step, and waits until it has recorded the checkpoint."""

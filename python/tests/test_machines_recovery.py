@@ -59,18 +59,18 @@ class Recovery(Machines):
         self.give_notices(5, (0, 1, 2))
 
     def lose_parts(self, pairs):
-        """Trains past a whole checkpoint, and kills two machines that alone have a part of the later ones."""
+        """Trains past a local backup, and kills two machines that alone have a part of the later ones."""
         self.prepare(6)
         self.launch_all(FLAG)
         self.reach(13)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
         lost = self.sole_holders(20, pairs)
         for i in lost:
             self.latest[i].kill()
         return lost
 
-    def damage_whole_checkpoint(self, i):
+    def damage_local_backup(self, i):
         path = self.folder(i) / "whole/fit.tar"
         os.truncate(path, path.stat().st_size * 3 // 4)
 
@@ -85,16 +85,16 @@ class Recovery(Machines):
     @long
     def test_a_broker_and_another_lose_power(self):
         lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
-        self.damage_whole_checkpoint(min({0, 1, 2} - set(lost)))  # The other broker's file is taken then.
+        self.damage_local_backup(min({0, 1, 2} - set(lost)))  # The other broker's file is taken then.
         self.replace_with_empty_disks(lost)
         self.resumes_at(10)
-        self.says(self.latest[5], "warning: the whole checkpoint .* cannot be read")
+        self.says(self.latest[5], "warning: the local backup .* cannot be read")
 
     @long
-    def test_damaged_whole_checkpoints_end_the_run(self):
+    def test_damaged_local_backups_end_the_run(self):
         lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
         for i in range(3):
-            self.damage_whole_checkpoint(i)
+            self.damage_local_backup(i)
         self.replace_with_empty_disks(lost)
         self.ends(self.latest.values(), 1)
         self.says(self.latest[5], "no checkpoint is complete")
@@ -121,7 +121,7 @@ class Recovery(Machines):
         self.prepare(3)
         launchers = self.launch_all()
         self.reach(13)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
         self.command(0, "backup", "fit", "-o", str(self.dir / "fit.tar"))
         self.reach(33, checkpoint=30)
@@ -224,7 +224,7 @@ class Recovery(Machines):
             for line in *(f"address add 10.9.0.{n}/24 dev wire" for n in numbers), "link set lo up", "link set wire up":
                 ip(side, line)
         a, old, old_home = launch(near, 0), [launch(far, 1), launch(far, 2)], self.home(1)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.wait_for("step 13", lambda: reaches(near, self.home(0), 13), every=0.5)
         ip(far, "link set wire down")
         self.says(a, "does not answer")
@@ -280,7 +280,7 @@ class Recovery(Machines):
 
 
 class GoingBack(Machines):
-    def whole_step(self, i):
+    def backup_step(self, i):
         listing = subprocess.run(["tar", "-tf", self.folder(i) / "whole/fit.tar"], capture_output=True, text=True).stdout
         return max(map(int, re.findall(r"gen-\d+-(\d+)\.", listing)), default=0)
 
@@ -342,31 +342,31 @@ class GoingBack(Machines):
         self.assertEqual(min(self.pulled()), 20)
 
     @long
-    def test_whole_checkpoints_are_hourly_and_follow_the_history(self):
+    def test_local_backups_are_hourly_and_follow_the_history(self):
         self.prepare(3, steps=60, checkpoint={"every": 10, "keep": 3})
         a, b, c = self.launch_all()
         self.reach(13)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.reach(33, checkpoint=30)
         for i in 0, 2:
             os.utime(self.folder(i) / "whole/fit.tar", (time.time() - 3601,) * 2)
-        self.wait_for("the hourly checkpoints", lambda: self.whole_step(0) == self.whole_step(2) == 30)
-        self.assertEqual(self.whole_step(1), 10)
+        self.wait_for("the hourly checkpoints", lambda: self.backup_step(0) == self.backup_step(2) == 30)
+        self.assertEqual(self.backup_step(1), 10)
 
-        c.kill()  # It is absent while the job goes back, and while later timelines begin beyond its whole checkpoint.
+        c.kill()  # It is absent while the job goes back, and while later timelines begin beyond its local backup.
         self.reach(34, checkpoint=30)
         self.command(0, "resume", "fit", "--from", "20")
-        self.wait_for("the replacement of the abandoned file", lambda: self.whole_step(0) == 20)
+        self.wait_for("the replacement of the abandoned file", lambda: self.backup_step(0) == 20)
         self.reach(43, checkpoint=40)
         abandoned = (self.folder(2) / "whole/fit.tar").read_bytes()
         c = self.launch(2)
-        self.wait_for("that on the machine that was absent", lambda: self.whole_step(2) >= 40)
-        self.assertEqual(self.whole_step(1), 10)
+        self.wait_for("that on the machine that was absent", lambda: self.backup_step(2) >= 40)
+        self.assertEqual(self.backup_step(1), 10)
         self.wait_for_health()
         self.preempt([a, b, c])
 
         (self.folder(2) / "whole/fit.tar").write_bytes(abandoned)
         for path in self.folder(2).glob("cluster/ps-3/fit/gen-*.db"):
             path.rename(path.with_suffix(".away"))
-        self.assertIn("has no whole checkpoint", self.refusal(2, "model", "fit"))
+        self.assertIn("has no complete checkpoint and no local backup", self.refusal(2, "model", "fit"))
         self.completes(self.launch_all(), ranks=3)

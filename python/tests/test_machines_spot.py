@@ -103,10 +103,10 @@ class Files(Spot):
         self.prepare(5)
         launchers = self.launch_all()
         self.reach(13)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.preempt(launchers)
         said = subprocess.run([*self.program, "model", "fit"], cwd=self.home(0), env=self.env, capture_output=True)
-        self.assertIn(b"whole checkpoint is of step 10; for step 13, copy", said.stderr)
+        self.assertIn(b"local backup is of step 10; for step 13, copy", said.stderr)
         self.strike(2)
         self.forget_steps()
         self.completes(self.launch_all("--from", "runs/fit/whole/fit.tar"), ranks=5)
@@ -126,7 +126,7 @@ class Files(Spot):
         self.prepare(6)
         self.launch_all()
         self.reach(13)
-        self.wait_for_whole_checkpoints()
+        self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
         lost = self.sole_holders(20, pairs)
         for i in lost:
@@ -137,7 +137,7 @@ class Files(Spot):
     @long
     def test_two_of_six_disks_are_lost(self):
         launcher = self.lose_two_disks(itertools.product(range(5), (3, 4, 5)))[0]
-        self.says(launcher, "end all launchers, and start them again: .* whole checkpoint of step 10")
+        self.says(launcher, "end all launchers, and start them again: .* local backup of step 10")
         for other in self.latest.values():
             other.terminate()
         self.ends(self.latest.values(), 1, TERMINATED, -signal.SIGKILL)
@@ -163,7 +163,7 @@ class Files(Spot):
         whole.mkdir(parents=True)
         full = self.launch_with_mount(0, f"mount -t tmpfs -o size=4k none {whole}")
         self.completes([full, *map(self.launch, (1, 2, 3))], ranks=4)
-        self.says(full, "warning: this machine keeps no new whole checkpoint .* no space left")
+        self.says(full, "warning: this machine keeps no new local backup .* no space left")
         digest = self.digest(self.dir)  # of the undisturbed process
         self.assertEqual(self.digest(self.home(1)), digest)
         self.assertIn("at step 40", self.command(2, "backup", "fit"))

@@ -3,8 +3,8 @@ package coord
 import (
 	"fmt"
 	"slices"
-	"strings"
 
+	"tributary/internal/shell"
 	"tributary/ledger"
 )
 
@@ -46,18 +46,27 @@ func (r *recovery) checkpointAt(from string) (found ledger.CheckpointID, ok bool
 	return found, ok
 }
 
-// choices returns the steps that the job can resume from, newest first and separated by "|", for use in messages.
+// choices returns the steps that the job can resume from, newest first, for use in messages.
 func (r *recovery) choices() string {
 	var steps []string
 	for _, id := range slices.Backward(slices.Concat(r.led.Left, r.led.Cuts)) {
-		if step := fmt.Sprint(r.userStep(id)); r.damaged[id] == "" && !slices.Contains(steps, step) {
+		if step := fmt.Sprint(r.userStep(id)); r.mayBeReadable(id) && !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 	}
-	if r.damaged[ledger.CheckpointID{}] == "" {
+	if r.mayBeReadable(ledger.CheckpointID{}) {
 		steps = append(steps, FromStart)
 	}
-	return strings.Join(steps, "|")
+	return shell.Choices(steps)
+}
+
+// mayBeReadable reports whether checkpoint id is not known to be damaged, or to have lost parts.
+func (r *recovery) mayBeReadable(id ledger.CheckpointID) bool {
+	servers := r.placement.servers
+	listed := servers.PartsOf(id)
+	// The start of a job may need no files, and the servers may not have listed theirs yet.
+	unknown := listed == 0 && (id == ledger.CheckpointID{} || servers.PartsOf(r.led.Newest()) == 0)
+	return r.damaged[id] == "" && (unknown || listed >= r.led.Parts(id, r.cfg.Shards))
 }
 
 // checkSplit returns an error if the checkpoint that from selects cannot be divided into the given number of shards.

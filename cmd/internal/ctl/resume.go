@@ -15,6 +15,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/recovery"
 	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
 	"tributary/job"
@@ -64,6 +65,9 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 			return errors.New(watch.NoBudget(rec.Name))
 		}
 		if err := c.checkRoom(ctx, a, rec, &s); err != nil {
+			return err
+		}
+		if err := recovery.ClusterAt(link, a).CheckTarget(ctx, rec, c.From); err != nil {
 			return err
 		}
 		unbegun, ran := s.Timeline == 0 && s.Ended(), s.State == watch.Running

@@ -39,7 +39,7 @@ func printChoices(w io.Writer, run *localrun.Run, h *localrun.History) {
 	if len(h.State.Cuts) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "to go back\ttributary resume %s --from %s\n", shell.Quote(run.PathOf(h.Record.Name)), h.Choices())
+	fmt.Fprintf(w, "to go back\ttributary resume %s --from %s\n", shell.Quote(run.PathOf(h.Record.Name)), run.Choices(h))
 	for _, q := range run.Requests() {
 		if q.Job == h.Record.Name && q.IsDue(h.Record, &h.State) {
 			fmt.Fprintf(w, "requested\tthe next start goes back to %s\n", q.Target())

@@ -155,7 +155,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 // printSaved prints the status of a job whose run has ended.
 func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 	history, err := run.History(s.Job)
-	if err != nil { // The folder has only a whole checkpoint.
+	if err != nil { // The folder has only a local backup.
 		history = &localrun.History{}
 	}
 	if c.JSON {

@@ -6,12 +6,3 @@ import "syscall"
 
 // noFollow is the flag with which opening a symbolic link fails.
 const noFollow = syscall.O_NOFOLLOW
-
-// freeBytes returns the free space on the disk of dir, and whether the system knows it.
-func freeBytes(dir string) (free uint64, known bool) {
-	var disk syscall.Statfs_t
-	if syscall.Statfs(dir, &disk) != nil || disk.Blocks == 0 {
-		return 0, false
-	}
-	return uint64(disk.Bavail) * uint64(disk.Bsize), true
-}

@@ -13,8 +13,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/localrun"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/measure"
 	"tributary/protocol"
@@ -43,15 +43,11 @@ func (l *launcher) jobs(ctx context.Context, further ...string) ([]storedJob, er
 		if l.cmd.joins() && rec.Name != l.cmd.Job && !slices.Contains(further, rec.Name) {
 			continue
 		}
-		pipe, err := plan.Compile(rec)
+		h, err := localrun.ReadHistory(ctx, l.cluster.auth, rec)
 		if err != nil {
-			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
+			return nil, err
 		}
-		decided, err := admin.ReadDecided(ctx, l.cluster.auth, rec.Name, ledger.State{Keep: pipe.Checkpoints})
-		if err != nil {
-			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
-		}
-		jobs = append(jobs, storedJob{rec, *decided.Sum(), pipe.Progress(decided.Sum().SavedSteps())})
+		jobs = append(jobs, storedJob{rec, h.State, h.Step()})
 	}
 	return jobs, nil
 }
@@ -180,7 +176,7 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 		}
 		switch {
 		case s.State == watch.Halted:
-			err = errors.Join(err, fmt.Errorf("%w%s", haltedError(name, &s), l.goBackAdvice(j)))
+			err = errors.Join(err, fmt.Errorf("%w%s", haltedError(name, &s), l.requests().Advice(ctx, name)))
 		case l.cmd.EOF:
 		case s.State == watch.Stopped:
 			l.out.say("job %q stopped at %s %d of %d, with a checkpoint; the same command resumes it", name, unit, s.Step, s.Steps)

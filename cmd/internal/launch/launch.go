@@ -20,6 +20,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/recovery"
 	"tributary/cmd/internal/web"
 	"tributary/cmd/internal/webcmd"
 	"tributary/internal/shell"
@@ -147,7 +148,7 @@ type launcher struct {
 	log     *slog.Logger
 	parts   *proc.Supervisor
 	cluster *runCluster
-	backup  backup
+	backup  *recovery.BackupFile // of --from, in a run without a list
 	drill   drill
 	// used is the path of a file to which the Python package writes when a script connects to the cluster.
 	used string
@@ -229,7 +230,7 @@ func (l *launcher) connect(ctx context.Context) error {
 		l.invite()
 		l.parts.Run("machines", false, l.sayCostOfHost)
 	}
-	if err := l.applyRequests(ctx); err != nil {
+	if err := l.requests().ApplyOwn(ctx); err != nil {
 		return err
 	}
 	return l.resumeJobs(ctx)

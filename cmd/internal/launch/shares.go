@@ -3,6 +3,7 @@ package launch
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -45,7 +46,6 @@ type shares struct {
 	limited  map[string]bool // the jobs that have a limit
 	waited   lasting         // for how long a script has declined
 	gaveUp   bool            // That has lasted for declineLimit, and some script still has too many ranks.
-	lostOne  bool            // A process has ended for good.
 	explains sync.Once
 }
 
@@ -123,7 +123,8 @@ func (s *shares) limit(index int, load attach.Entry) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	repeats := s.excused[index] == load
-	if s.lostOne || s.gaveUp || repeats || s.folder.SetLimit(load.Job, load.Share) != nil {
+	lostOne := slices.ContainsFunc(s.processes, func(p *process) bool { return p.snapshot().ended }) // A revived process is not lost.
+	if lostOne || s.gaveUp || repeats || s.folder.SetLimit(load.Job, load.Share) != nil {
 		return false
 	}
 	put(&s.excused, index, load)
@@ -135,7 +136,6 @@ func (s *shares) limit(index int, load attach.Entry) bool {
 func (s *shares) noteEnd() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lostOne = true
 	s.clearLimits()
 }
 

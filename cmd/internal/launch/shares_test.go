@@ -95,8 +95,12 @@ func TestNoScriptDeclinesForEver(t *testing.T) {
 	if r.look(); !fails() {
 		t.Error("a later loss is not waited for")
 	}
+	r.processes[1].end(errors.New("no driver"))
 	if r.noteEnd(); r.folder.Limit("j") > 0 || fails() {
 		t.Error("scripts wait for a process that has ended")
+	}
+	if r.processes[1].revive(); !fails() {
+		t.Error("scripts do not wait for a process that was revived")
 	}
 }
 

@@ -1,15 +1,20 @@
 package localrun
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
 	"tributary/cluster/node/coord"
 	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/rundir"
+	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -55,6 +60,25 @@ func HistoryIn(dir string) (*History, error) {
 	return h, nil
 }
 
+// ReadHistory reads the decisions of a job from the store.
+func ReadHistory(ctx context.Context, store authority.Authority, rec *job.Record) (*History, error) {
+	pipe, err := plan.Compile(rec)
+	if err != nil {
+		return nil, fmt.Errorf("job %q: %w", rec.Name, err)
+	}
+	decided, err := admin.ReadDecided(ctx, store, rec.Name, ledger.State{Keep: pipe.Checkpoints})
+	if err != nil {
+		return nil, fmt.Errorf("job %q: %w", rec.Name, err)
+	}
+	return &History{Record: rec, Plan: pipe, State: *decided.Sum()}, nil
+}
+
+// Step returns the step of the latest checkpoint, as users count it.
+func (h *History) Step() uint64 { return h.Plan.Progress(h.State.SavedSteps()) }
+
+// Parts returns the number of files of a checkpoint.
+func (h *History) Parts(id ledger.CheckpointID) int { return h.State.Parts(id, h.Plan.Shards) }
+
 func (h *History) follows(other *History) bool {
 	if own, its := h.Record.SubmissionID(), other.Record.SubmissionID(); own != its {
 		return own > its
@@ -85,38 +109,76 @@ func (h *History) stepsOf(ids []ledger.CheckpointID) (steps []uint64) {
 func (h *History) KeptSteps() []uint64 { return h.stepsOf(h.State.Cuts) }
 
 // Choices returns the values of `tributary resume --from` that lead back in the job's history, as in "start, 10 or 20".
-// It has no "|", because a shell would run a pasted command up to there, and the job would return to its start.
-func (h *History) Choices() string { return joinSteps([]string{coord.FromStart}, h.KeptSteps()) }
-
-func joinSteps(words []string, steps []uint64) string {
-	for _, step := range steps {
-		words = append(words, strconv.FormatUint(step, 10))
+// It leaves out the checkpoints that are known to be lost, so it may return "".
+func (h *History) Choices(isLost func(ledger.CheckpointID) bool) string {
+	words := h.wordsFor(h.State.Cuts, isLost)
+	if !isLost(ledger.CheckpointID{}) {
+		words = slices.Insert(words, 0, coord.FromStart)
 	}
-	last := len(words) - 1
-	if last == 0 {
-		return words[0]
-	}
-	return strings.Join(words[:last], ", ") + " or " + words[last]
+	return shell.Choices(words)
 }
 
-// checkpointAt returns the checkpoint that a value of --from names. As the coordinator does, it also finds abandoned
+func (h *History) wordsFor(ids []ledger.CheckpointID, isLost func(ledger.CheckpointID) bool) (words []string) {
+	for _, step := range h.stepsOf(slices.DeleteFunc(slices.Clone(ids), isLost)) {
+		words = append(words, strconv.FormatUint(step, 10))
+	}
+	return words
+}
+
+// CheckpointAt returns the checkpoint that a value of --from names. As the coordinator does, it also finds abandoned
 // ones, and prefers a retained one, and then one that has all ranks at that step.
-func (h *History) checkpointAt(from string) (ledger.CheckpointID, error) {
+func (h *History) CheckpointAt(from string) (_ ledger.CheckpointID, ok bool) {
 	if from == coord.FromStart {
-		return ledger.CheckpointID{}, nil
+		return ledger.CheckpointID{}, true
 	}
 	step, err := strconv.ParseUint(from, 10, 64)
 	found := slices.DeleteFunc(slices.Concat(h.State.Left, h.State.Cuts), func(id ledger.CheckpointID) bool {
 		return err != nil || from != strconv.FormatUint(step, 10) || h.stepOf(id) != step && h.Plan.Progress(id.Step) != step
 	})
+	if len(found) == 0 {
+		return ledger.CheckpointID{}, false
+	}
 	slices.Reverse(found)
-	if len(found) > 0 {
-		return found[max(0, slices.IndexFunc(found, func(id ledger.CheckpointID) bool { return h.State.Slowest(id) == id.Step }))], nil
+	return found[max(0, slices.IndexFunc(found, func(id ledger.CheckpointID) bool { return h.State.Slowest(id) == id.Step }))], true
+}
+
+// Choices is [History.Choices] for a run that has ended. The files of a retained checkpoint may be on other machines, so
+// it counts as lost only if the run has had no other server than the folder's.
+func (r *Run) Choices(h *History) string {
+	isOwn := func(node string) bool { return rundir.Exists(filepath.Join(r.Dir, "cluster", node)) }
+	hasAll := len(r.match("cluster/machine-*.json")) == 0 && !slices.ContainsFunc(h.State.Servers, func(s ledger.Server) bool { return !isOwn(s.Node) })
+	lacks := r.lacksParts(h)
+	return h.Choices(func(id ledger.CheckpointID) bool { return hasAll && id.Step > 0 && lacks(id) })
+}
+
+// lacksParts returns a function that reports whether the folder lacks a file of a checkpoint.
+func (r *Run) lacksParts(h *History) func(ledger.CheckpointID) bool {
+	has := map[ledger.Part]bool{}
+	for _, server := range r.serverFolders() {
+		dir := checkpoint.Dir{Path: filepath.Join(server, h.Record.Name), SameJob: job.SameRecord}
+		dir.Job = dir.Marked()
+		files, _ := dir.Files() // A server cannot use a folder that is unreadable.
+		for _, f := range files {
+			has[ledger.Part{Cut: f.Cut, Shard: f.Shard}] = true
+		}
 	}
-	choices := h.Choices()
-	if left := h.stepsOf(h.State.Left); left != nil {
-		choices += ", or the abandoned " + joinSteps(nil, left)
+	return func(id ledger.CheckpointID) bool {
+		for shard := range h.Parts(id) {
+			if !has[ledger.Part{Cut: id, Shard: shard}] {
+				return true
+			}
+		}
+		return false
 	}
-	return ledger.CheckpointID{}, fmt.Errorf("job %q has no checkpoint at step %.40s: use --from %s; checkpoint.keep sets how many are kept",
+}
+
+// noCheckpoint returns the error for a value of --from that names no checkpoint. A restore abandons the checkpoints that
+// have lost parts, so the error offers an abandoned one only if the folder has all of its files.
+func (r *Run) noCheckpoint(h *History, from string) error {
+	choices := r.Choices(h)
+	if left := h.wordsFor(h.State.Left, r.lacksParts(h)); left != nil {
+		choices += ", or the abandoned " + shell.Choices(left)
+	}
+	return fmt.Errorf("job %q has no checkpoint at step %.40s: use --from %s; checkpoint.keep sets how many are kept",
 		h.Record.Name, from, choices)
 }

@@ -62,8 +62,9 @@ func (r *Run) RequestResume(name, from string) (Request, error) {
 	}
 	q := Request{Job: name, Submission: h.Record.SubmissionID(), From: from, Latest: h.State.Newest(), Timeline: h.State.Timeline,
 		Time: time.Now().UnixMilli()}
-	if q.Checkpoint, err = h.checkpointAt(from); err != nil {
-		return q, err
+	var found bool
+	if q.Checkpoint, found = h.CheckpointAt(from); !found {
+		return q, r.noCheckpoint(h, from)
 	}
 	if q.Checkpoint == q.Latest {
 		return q, r.Withdraw(name)

@@ -25,19 +25,19 @@ import (
 type SavedJob struct {
 	Record *job.Record
 
-	run     *Run
-	plan    *plan.Pipeline
-	store   authority.Authority
-	servers map[string]*cluster.Node
-	state   *ledger.State
-	whole   bool // The checkpoint is in the file at [export.WholePath], and there are no servers.
+	run      *Run
+	plan     *plan.Pipeline
+	store    authority.Authority
+	servers  map[string]*cluster.Node
+	state    *ledger.State
+	inBackup bool // The checkpoint is in the file at [export.LocalBackupPath], and there are no servers.
 }
 
 func (r *Run) newSavedJob() *SavedJob {
 	return &SavedJob{run: r, store: authority.NewMemory(time.Now), servers: map[string]*cluster.Node{}}
 }
 
-// Open reads the named job from the folders of the run's servers, or from its whole checkpoint if they lack parts.
+// Open reads the named job from the folders of the run's servers, or from its local backup if they lack parts.
 func (r *Run) Open(ctx context.Context, name string) (*SavedJob, error) {
 	j := r.newSavedJob()
 	err := j.restore(ctx, name)
@@ -45,13 +45,13 @@ func (r *Run) Open(ctx context.Context, name string) (*SavedJob, error) {
 		return j, nil
 	}
 	if err == nil {
-		return cmp.Or(r.openWhole(name, j.state.SavedSteps()), j), nil
+		return cmp.Or(r.openLocalBackup(name, j.state.SavedSteps()), j), nil
 	}
 	if errors.Is(err, restore.ErrIncomplete) {
-		if whole := r.openWhole(name, 0); whole != nil {
-			return whole, nil
+		if backup := r.openLocalBackup(name, 0); backup != nil {
+			return backup, nil
 		}
-		return nil, fmt.Errorf("%s has no whole checkpoint of job %q: if the run had several machines, try one of the first three, or copy their folders cluster/ps-N into it", r.Dir, name)
+		return nil, fmt.Errorf("%s has no complete checkpoint and no local backup of job %q: if the run had several machines, try one of the first three, or copy their folders cluster/ps-N into it", r.Dir, name)
 	}
 	return nil, fmt.Errorf("%s: %w", r.Dir, err)
 }
@@ -124,8 +124,8 @@ func (j *SavedJob) ask(ctx context.Context, server, what string, req []byte, out
 
 // Checkpoint opens the job's latest checkpoint. The caller must close it.
 func (j *SavedJob) Checkpoint(ctx context.Context, progress func(string)) (*admin.Checkpoint, error) {
-	if j.whole {
-		return j.run.unpackWhole(ctx, j.Record.Name, progress)
+	if j.inBackup {
+		return j.run.unpackLocalBackup(ctx, j.Record.Name, progress)
 	}
 	if j.state.Newest().Step == 0 {
 		return nil, fmt.Errorf("the run in %s ended before the first checkpoint of job %q: its command starts it again", j.run.Dir, j.Record.Name)

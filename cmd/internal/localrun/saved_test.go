@@ -86,7 +86,7 @@ func TestEndedRunIsReadWithoutChangingIt(t *testing.T) {
 		other = "ps-1"
 	}
 	noError(t, os.RemoveAll(filepath.Join(r.Dir, "cluster", other)))
-	if _, err := r.Open(t.Context(), "j"); err == nil || !strings.Contains(err.Error(), "has no whole checkpoint") {
+	if _, err := r.Open(t.Context(), "j"); err == nil || !strings.Contains(err.Error(), "has no complete checkpoint") {
 		t.Errorf("without one server's folder: %v", err)
 	}
 	if s, err := r.Status(t.Context(), "j"); err != nil || s.State != watch.Finished || s.Step != steps {

@@ -14,7 +14,7 @@ import (
 // machines, which has only some parts of the checkpoint, if that machine saw the job end.
 func (r *Run) Status(ctx context.Context, name string) (watch.Status, error) {
 	j, err := r.Open(ctx, name)
-	if err != nil || j.whole {
+	if err != nil || j.inBackup {
 		j = cmp.Or(r.openRecordOfEnd(ctx, name), j)
 	}
 	if j == nil {

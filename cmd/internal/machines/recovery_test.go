@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// trainedFor returns a world with local folders, whose job has a whole checkpoint and a later one in parts.
+// trainedFor returns a world with local folders, whose job has a local backup and a later one in parts.
 func trainedFor(t *testing.T, size int, change func(*world)) (*world, []*launcher) {
 	w := newWorld(t, 1, size)
 	if change != nil {
@@ -152,7 +152,7 @@ func TestRestoreIsTriedOnceUntilAStepIsMade(t *testing.T) {
 		w.awaitSteps()
 		w.pass(4 * checkpointEvery * stepTime)
 	}
-	w.damagesWholes = true
+	w.damagesBackups = true
 	w.leaveOnlyOn()
 	w.await("the end of all", 2*time.Minute, func() bool { return len(w.launchers) == 0 })
 	if !slices.ContainsFunc(all, func(l *launcher) bool { return l.own.Error == errTriedOnce.Error() }) {

@@ -26,8 +26,8 @@ type modelPart struct {
 
 // disk is the run's folder on one machine.
 type disk struct {
-	parts []modelPart
-	whole modelCheckpoint
+	parts  []modelPart
+	backup modelCheckpoint
 }
 
 const (
@@ -107,8 +107,8 @@ func (w *world) save(l *launcher) {
 	for _, x := range servers {
 		d := w.diskOf(x)
 		d.parts = slices.DeleteFunc(d.parts, func(p modelPart) bool { return p.step < j.step-checkpointEvery })
-		if x.cfg.HasBroker() && !x.signalled && d.whole.step == 0 {
-			d.whole = j.saved
+		if x.cfg.HasBroker() && !x.signalled && d.backup.step == 0 {
+			d.backup = j.saved
 		}
 	}
 	for shard := range w.list {
@@ -226,7 +226,7 @@ func (w *world) openJob(l *launcher) bool {
 	return true
 }
 
-// restore returns the latest checkpoint that the machines can read, and unpacks it if it is a whole one.
+// restore returns the latest checkpoint that the machines can read, and unpacks it if it is a local backup.
 func (w *world) restore(l *launcher) (latest modelCheckpoint) {
 	for _, x := range w.serversWith(l) {
 		d := w.diskOf(x)
@@ -235,13 +235,13 @@ func (w *world) restore(l *launcher) (latest modelCheckpoint) {
 				latest = p.modelCheckpoint
 			}
 		}
-		if d.whole.step > latest.step && !w.damagesWholes {
+		if d.backup.step > latest.step && !w.damagesBackups {
 			for shard := range w.list {
-				d.parts = append(d.parts, modelPart{d.whole, shard})
+				d.parts = append(d.parts, modelPart{d.backup, shard})
 			}
 		}
-		if d.whole.step > latest.step {
-			latest = d.whole
+		if d.backup.step > latest.step {
+			latest = d.backup
 		}
 	}
 	return latest

@@ -21,18 +21,18 @@ type world struct {
 	shared bool
 	config Config // the flags
 
-	launchers     []*launcher // that have not exited
-	notes         map[string]Note
-	skews         map[string]time.Duration
-	cuts          map[[2]string]time.Duration // until when two hosts cannot reach each other
-	disks         map[string]*disk
-	jobs          map[int64]*modelJob // by store
-	resumedAt     int                 // the step at which the job was last resumed
-	mostStores    int                 // that have trained at the same time
-	damagesWholes bool                // Whole checkpoints yield no parts.
-	copyTime      time.Duration       // how long a server needs to pass on one part
-	run           int64
-	history       []string
+	launchers      []*launcher // that have not exited
+	notes          map[string]Note
+	skews          map[string]time.Duration
+	cuts           map[[2]string]time.Duration // until when two hosts cannot reach each other
+	disks          map[string]*disk
+	jobs           map[int64]*modelJob // by store
+	resumedAt      int                 // the step at which the job was last resumed
+	mostStores     int                 // that have trained at the same time
+	damagesBackups bool                // Local backups yield no parts.
+	copyTime       time.Duration       // how long a server needs to pass on one part
+	run            int64
+	history        []string
 }
 
 type launcher struct {

@@ -15,6 +15,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/recovery"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
@@ -128,7 +129,7 @@ func (u *Runner) awaitsStart(ctx context.Context, auth authority.Authority) (boo
 
 // goOn resumes a stopped job or, with --from, rolls any job back to that checkpoint, and waits until the job runs. A
 // job whose processes were killed needs no request, because it recovers by itself.
-func (u *Runner) goOn(parent context.Context) error {
+func (u *Runner) goOn(parent context.Context, auth authority.Authority) error {
 	ctx := follow.NewPatience(parent, 30*time.Second, u.show.Wait)
 	defer ctx.End()
 	from := u.cmd.From
@@ -141,6 +142,9 @@ func (u *Runner) goOn(parent context.Context) error {
 		case asked && s.State == "halted" && s.Decisions > since:
 			return fmt.Errorf("resume: the job halted: %s", s.Reason)
 		case !asked && (s.Ended() || from != "" && s.Timeline > 0):
+			if err := recovery.ClusterAt(u.link, auth).CheckTarget(ctx, u.rec, from); err != nil {
+				return fmt.Errorf("resume: %w", err)
+			}
 			if err := admin.Resume(ctx, u.link.NATS(), u.rec, from); err != nil {
 				return fmt.Errorf("resume: %w", err)
 			}

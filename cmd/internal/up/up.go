@@ -353,7 +353,7 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		u.warnOfSteps(was)
 	}
 	if !fresh {
-		if err := u.goOn(ctx); err != nil {
+		if err := u.goOn(ctx, auth); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-package launch
+package recovery
 
 import (
 	"context"
@@ -12,12 +12,12 @@ import (
 
 // survey asks the servers for their folders on behalf of a restore, and notes the latest decisions of each job.
 //
-// A restore considers only the retained checkpoints, and a whole checkpoint is usually older. Once one is unpacked, the
+// A restore considers only the retained checkpoints, and that of a local backup is usually older. Once one is unpacked, the
 // survey adds it to those in the servers' answers. The job thus keeps its history, and the parts of later checkpoints.
 type survey struct {
 	servers  admin.Requester
 	latest   map[string]surveyed
-	unpacked map[string]machines.Whole
+	unpacked map[string]machines.LocalBackup
 }
 
 type surveyed struct {
@@ -26,7 +26,7 @@ type surveyed struct {
 }
 
 func newSurvey(servers admin.Requester) *survey {
-	return &survey{servers: servers, latest: map[string]surveyed{}, unpacked: map[string]machines.Whole{}}
+	return &survey{servers: servers, latest: map[string]surveyed{}, unpacked: map[string]machines.LocalBackup{}}
 }
 
 // ask is an [admin.Requester].
@@ -71,15 +71,15 @@ func (s *survey) history(name string) *ledger.State {
 	return &state
 }
 
-// descendsFrom reports whether the job's history includes a whole checkpoint.
-func (s *survey) descendsFrom(w machines.Whole) bool {
+// descendsFrom reports whether the job's history includes a local backup.
+func (s *survey) descendsFrom(w machines.LocalBackup) bool {
 	return s.latest[w.Job].submission == w.Submission && !s.history(w.Job).Abandoned(w.Checkpoint)
 }
 
-// hasPassed reports whether the job's history includes a whole checkpoint, and has a later checkpoint too.
-func (s *survey) hasPassed(w machines.Whole) bool {
+// hasPassed reports whether the job's history includes a local backup, and has a later checkpoint too.
+func (s *survey) hasPassed(w machines.LocalBackup) bool {
 	return s.descendsFrom(w) && s.history(w.Job).Newest().Compare(w.Checkpoint) > 0
 }
 
-// add makes later answers include a whole checkpoint that was unpacked.
-func (s *survey) add(w machines.Whole) { s.unpacked[w.Job] = w }
+// add makes later answers include a local backup that was unpacked.
+func (s *survey) add(w machines.LocalBackup) { s.unpacked[w.Job] = w }

@@ -1,4 +1,4 @@
-package launch
+package recovery
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ import (
 )
 
 // The job went back from step 30 to step 20, and trained up to step 50. Only the second server knows that.
-func TestRestoreTakesOnlyWholeCheckpointsOfTheHistory(t *testing.T) {
+func TestRestoreTakesOnlyLocalBackupsOfTheHistory(t *testing.T) {
 	rec := job.NewRecord(job.Default(), nil)
 	record, err := rec.Encode()
 	if err != nil {
@@ -22,8 +22,8 @@ func TestRestoreTakesOnlyWholeCheckpointsOfTheHistory(t *testing.T) {
 	id := func(timeline, step uint64) ledger.CheckpointID {
 		return ledger.CheckpointID{Timeline: timeline, Step: step}
 	}
-	whole := func(c ledger.CheckpointID) machines.Whole {
-		return machines.Whole{Job: "j", Submission: rec.SubmissionID(), Checkpoint: c, Parts: 2}
+	backup := func(c ledger.CheckpointID) machines.LocalBackup {
+		return machines.LocalBackup{Job: "j", Submission: rec.SubmissionID(), Checkpoint: c, Parts: 2}
 	}
 	early, abandoned, latest := id(1, 10), id(1, 30), id(2, 50)
 	folders := []admin.Orphan{
@@ -33,14 +33,14 @@ func TestRestoreTakesOnlyWholeCheckpointsOfTheHistory(t *testing.T) {
 			Decided: ledger.State{N: 9, Timeline: 2, Cuts: []ledger.CheckpointID{latest}, Forks: []ledger.Fork{{Timeline: 2, From: id(1, 20)}}}}},
 	}
 	s := newSurvey(nil)
-	s.add(whole(early))
+	s.add(backup(early))
 	var holdings []restore.Holding
 	for _, o := range folders {
 		holdings = append(holdings, s.note("j", o).Holding)
 	}
-	foreign := whole(early)
+	foreign := backup(early)
 	foreign.Submission++
-	if !s.descendsFrom(whole(early)) || s.descendsFrom(whole(abandoned)) || s.descendsFrom(foreign) {
+	if !s.descendsFrom(backup(early)) || s.descendsFrom(backup(abandoned)) || s.descendsFrom(foreign) {
 		t.Errorf("the history is %+v", s.history("j"))
 	}
 	restored, err := restore.Record(&protocol.Terms{Job: "j", Shards: 2, Ranks: 1, Steps: 100, Phases: 1}, holdings, 1000)

@@ -7,15 +7,15 @@ import (
 	"tributary/job"
 )
 
-// WholeDir is the subfolder of a run's folder in which a machine with a broker keeps a backup of each job.
-const WholeDir = "whole"
+// LocalBackupDir is the subfolder of a run's folder in which a machine with a broker keeps a backup of each job.
+const LocalBackupDir = "whole"
 
-// WholePath returns the path of the backup that the launchers keep of a job in the run's folder dir.
-func WholePath(dir, job string) string { return filepath.Join(dir, WholeDir, job+".tar") }
+// LocalBackupPath returns the path of the backup that the launchers keep of a job in the run's folder dir.
+func LocalBackupPath(dir, job string) string { return filepath.Join(dir, LocalBackupDir, job+".tar") }
 
-// OpenWhole opens the backup at [WholePath]. The caller must close the file.
-func OpenWhole(dir, job string, progress func(string)) (*BackupReader, *os.File, error) {
-	f, err := os.Open(WholePath(dir, job))
+// OpenLocalBackup opens the backup at [LocalBackupPath]. The caller must close the file.
+func OpenLocalBackup(dir, job string, progress func(string)) (*BackupReader, *os.File, error) {
+	f, err := os.Open(LocalBackupPath(dir, job))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,4 +1,4 @@
-package launch
+package recovery
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/machines"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/layout"
@@ -34,8 +34,8 @@ func storeWith(t *testing.T, file string, finished bool) authority.Authority {
 	return store
 }
 
-// A run that went back to a whole checkpoint of a private job would forget the budget that it has spent since.
-func TestUnfinishedPrivateJobGetsNoWholeCheckpoint(t *testing.T) {
+// A run that went back to a local backup of a private job would forget the budget that it has spent since.
+func TestUnfinishedPrivateJobGetsNoLocalBackup(t *testing.T) {
 	const public = "name: fit\nfederated: {clients: 100, rounds: 10, fraction_train: 0.1}\n"
 	const private = public + "privacy: {epsilon: 2, delta: 1e-4, clip: 1, noise: 5}\n"
 	for name, c := range map[string]struct {
@@ -46,11 +46,11 @@ func TestUnfinishedPrivateJobGetsNoWholeCheckpoint(t *testing.T) {
 		"unfinished and private": {private, false, false},
 		"finished and private":   {private, true, true},
 	} {
-		cluster := &runCluster{auth: storeWith(t, c.file, c.finished), link: &cli.Link{}}
-		k := &wholeKeeper{m: &listed{launcher: &launcher{cmd: &Cmd{Dir: t.TempDir()}, cluster: cluster}}, jobs: map[string]*wholeFile{}}
+		cluster := Cluster{Store: storeWith(t, c.file, c.finished), Servers: linkedServers{}}
+		k := NewLocalBackups(Machine{Folder: machines.Folder{Dir: t.TempDir()}})
 		ctx, cancel := context.WithCancel(t.Context())
 		asks := false
-		err := k.write(ctx, "fit", func(string) {
+		err := k.write(ctx, cluster, "fit", func(string) {
 			asks = true
 			cancel()
 		})

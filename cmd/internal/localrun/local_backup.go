@@ -12,10 +12,10 @@ import (
 	"tributary/job"
 )
 
-// openWhole returns the job in the whole checkpoint that a launcher of several machines has kept. It returns nil unless
+// openLocalBackup returns the job in the local backup that a launcher of several machines has kept. It returns nil unless
 // there is one of the job's history, with more than the given number of steps.
-func (r *Run) openWhole(name string, steps uint64) *SavedJob {
-	b, f, err := export.OpenWhole(r.Dir, name, func(string) {})
+func (r *Run) openLocalBackup(name string, steps uint64) *SavedJob {
+	b, f, err := export.OpenLocalBackup(r.Dir, name, func(string) {})
 	if err != nil {
 		return nil
 	}
@@ -23,12 +23,12 @@ func (r *Run) openWhole(name string, steps uint64) *SavedJob {
 	if h, err := r.History(name); err == nil && h.Disowns(b) || b.Slowest <= steps {
 		return nil
 	}
-	return &SavedJob{Record: b.Record, run: r, plan: b.Plan, state: b.State, whole: true}
+	return &SavedJob{Record: b.Record, run: r, plan: b.Plan, state: b.State, inBackup: true}
 }
 
-// unpackWhole opens the whole checkpoint of a job. The unpacked files are removed at once, and stay readable while open.
-func (r *Run) unpackWhole(ctx context.Context, name string, progress func(string)) (*admin.Checkpoint, error) {
-	b, f, err := export.OpenWhole(r.Dir, name, progress)
+// unpackLocalBackup opens the local backup of a job. The unpacked files are removed at once, and stay readable while open.
+func (r *Run) unpackLocalBackup(ctx context.Context, name string, progress func(string)) (*admin.Checkpoint, error) {
+	b, f, err := export.OpenLocalBackup(r.Dir, name, progress)
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +65,10 @@ func (r *Run) recordedSteps(rec *job.Record) uint64 {
 	return h.State.SavedSteps()
 }
 
-// warnIfOlder says so if the job has recorded a later checkpoint than the whole one.
+// warnIfOlder says so if the job has recorded a later checkpoint than that of the local backup.
 func (r *Run) warnIfOlder(b *export.BackupReader) {
 	if latest := r.recordedSteps(b.Record); latest > b.Slowest {
-		cli.Waiting(fmt.Sprintf("warning: this machine's whole checkpoint is of step %d; for step %d, copy the other machines' folders cluster/ps-N into %s",
+		cli.Waiting(fmt.Sprintf("warning: this machine's local backup is of step %d; for step %d, copy the other machines' folders cluster/ps-N into %s",
 			b.Step(), b.Plan.Progress(latest), r.Dir))
 	}
 }
