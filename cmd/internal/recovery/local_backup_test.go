@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -59,4 +60,34 @@ func TestUnfinishedPrivateJobGetsNoLocalBackup(t *testing.T) {
 			t.Errorf("%s: the keeper asks for the checkpoint's parts: %v, want %v; error: %v", name, asks, c.wants, err)
 		}
 	}
+}
+
+func TestLocalBackupsAreHourlyAndFollowTheHistory(t *testing.T) {
+	inRun(t, 4, func(r *run) {
+		r.keepFirstBackups("checkpoint.keep=3")
+		a, b, c, d := r.machines[0], r.machines[1], r.machines[2], r.machines[3]
+		r.trains(13, 33)
+		for _, m := range []*machine{a, c} {
+			r.check(os.Chtimes(m.backupPath(), time.Time{}, time.Now().Add(-backupEvery)))
+		}
+		r.await("the hourly backups", func() bool { return a.backupStep() == 30 && c.backupStep() == 30 })
+
+		c.kill() // It is absent while the job goes back, and while a later timeline passes its backup.
+		r.trains(30, 31)
+		r.check(r.Resume(r.Context(), r.rec, "20"))
+		r.await("the replacement of the abandoned file", func() bool { return a.backupStep() == 20 })
+		r.trains(20, 43)
+		c.start()
+		c.keepBackups()
+		r.await("that on the machine that was absent", func() bool { return c.backupStep() == 40 })
+		if b.backupStep() != 10 || d.backupStep() != 0 {
+			r.Errorf("b has step %d, and d, which has no broker, has step %d", b.backupStep(), d.backupStep())
+		}
+
+		r.stop()
+		b.Update(func(s *machines.State) { s.Phase = machines.Closing })
+		if b.backups.KeepLast(r.Context(), r.cluster()); b.backupStep() != 43 {
+			r.Errorf("after the stop, b has step %d", b.backupStep())
+		}
+	})
 }
