@@ -48,8 +48,8 @@ class Losses(Machines):
         self.assertNotRegex(self.outputs(), "level=|reconnecting")
 
     def test_replicas_repeat_no_step(self):
-        self.prepare(3, replicas=2)
-        first, *others = self.launch_all()
+        self.prepare(3)
+        first, *others = self.launch_all("--replicas", "2")
         self.reach(13)
         self.forget_steps()
         first.lose_power()

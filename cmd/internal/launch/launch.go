@@ -33,6 +33,7 @@ type Cmd struct {
 	Machines     string   `help:"Names or addresses of all machines that run this command, with commas, or @FILE. With --host, --nats, --join or --creds, it may be their number." placeholder:"LIST|M" env:"-"`
 	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: M × N × K)." placeholder:"R"`
 	Bundle       int      `help:"Give each process K ranks, which it pushes as one gradient. Others share them if it is missing." placeholder:"K"`
+	Replicas     int      `help:"With 2, a new job whose script does not set replicas= keeps each shard on two servers, and repeats no step when one fails (default: 1)." placeholder:"1|2"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
@@ -106,6 +107,10 @@ func (c *Cmd) complete() error {
 		return fmt.Errorf("--bundle %d: want 1 or more", c.Bundle)
 	case c.Bundle > 0 && c.Ranks%c.Bundle != 0:
 		return fmt.Errorf("--bundle %d does not divide --ranks %d: want %[1]d ranks for each process", c.Bundle, c.Ranks)
+	case c.Replicas < 0 || c.Replicas > 2:
+		return fmt.Errorf("--replicas %d: want 1 or 2", c.Replicas)
+	case c.Replicas == 2 && len(c.list) < 2 && !c.joins():
+		return errors.New("--replicas 2 needs two servers, and this command starts one: list two or more machines in --machines, or name a cluster with --nats")
 	case c.StepTimeout != nil && *c.StepTimeout != 0 && *c.StepTimeout < time.Second:
 		return fmt.Errorf("--step-timeout %v: want 1s or more, or 0s for never", *c.StepTimeout)
 	case c.maxRestarts() < 0:

@@ -79,6 +79,14 @@ func (c *Cmd) bundleVariable() string {
 	return strconv.Itoa(c.Bundle)
 }
 
+// replicasVariable returns the value of TRIBUTARY_REPLICAS.
+func (c *Cmd) replicasVariable() string {
+	if c.Replicas == 0 {
+		return ""
+	}
+	return strconv.Itoa(c.Replicas)
+}
+
 // sayRanks says how many batches a step has, unless that is simply the number of processes.
 func (l *launcher) sayRanks() {
 	const unless = "unless the script or an existing job sets ranks"

@@ -78,7 +78,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 		"TRUSTED_NETWORK": c.TrustVariable(), "RUN_TRUSTS": c.TrustVariable(),
 		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "",
-		"BUNDLE": c.bundleVariable(), "RUN_MACHINES": c.machines().Variable(),
+		"BUNDLE": c.bundleVariable(), "REPLICAS": c.replicasVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
 		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {
