@@ -43,6 +43,7 @@ func (w *Worker) beat() {
 	for warned := false; ; {
 		h, ok, every := w.heartbeat.get()
 		if ok {
+			comm.UplinkOf(w.opts.Control).Put(&h)
 			servers := w.unreachable()
 			if servers != "" && !warned {
 				warned = true

@@ -19,6 +19,7 @@ import (
 // leaks sockets on which a server rejected the credentials.
 type redialer struct {
 	find    func(context.Context) (string, error) // if set, its result replaces the address
+	prefers atomic.Bool                           // the next call of Dial chooses among all brokers that find knows
 	current atomic.Pointer[socket]
 	dialing atomic.Bool
 	stalled atomic.Int64 // the result of [Stalled], which the watchdog updates
@@ -48,6 +49,9 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 		var err error
 		if address, err = d.find(ctx); err != nil {
 			return nil, err
+		}
+		if d.prefers.Swap(false) {
+			address = thisMachine().order(ctx, append(d.addresses(ctx, nil), address))[0]
 		}
 	}
 	if d.avoids(address) {

@@ -118,6 +118,7 @@ func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int
 	opts := slices.Concat(ConnOptions(o.Name), []nats.Option{nats.Timeout(patience)}, dialer.options(url), o.Extra)
 	if o.Find != nil {
 		opts = append(opts, nats.SetCustomDialer(dialer), nats.SkipHostLookup(), nats.IgnoreDiscoveredServers())
+		dialer.prefers.Store(earlier == 0) // The preferred broker may be down, so later attempts take any.
 	}
 	opts = append(opts, withoutFixedTimeouts)
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -393,5 +394,49 @@ func TestUnreadableAddress(t *testing.T) {
 		if err == nil || strings.Contains(err.Error(), "cret") || strings.Contains(err.Error(), "12#") || !strings.Contains(err.Error(), "%23") {
 			t.Errorf("%s: got %v", url, err)
 		}
+	}
+}
+
+// All connections of a machine choose the same broker, and tell its name also after they have moved.
+func TestConnectionsShareTheirBroker(t *testing.T) {
+	servers := map[string]*server.Server{}
+	var addresses []string
+	for _, name := range []string{"a", "b", "c"} {
+		s, err := server.NewServer(&server.Options{ServerName: name, Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true,
+			Cluster: server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: -1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Start()
+		t.Cleanup(func() { stop(s) })
+		if !s.ReadyForConnections(patience) {
+			t.Fatal("the server does not start")
+		}
+		servers[name] = s
+		addresses = append(addresses, s.Addr().String())
+	}
+	var asked atomic.Int64
+	find := func(context.Context) (string, error) { return addresses[asked.Add(1)%3], nil }
+	listed := comm.Options{URL: strings.Join(addresses, ",")}
+	for _, o := range []comm.Options{listed, {Find: find}} {
+		chosen := map[wire.Uplink]bool{}
+		for range 10 {
+			c := dial(t, o)
+			chosen[comm.UplinkOf(c)] = true
+			c.Close()
+		}
+		if len(chosen) != 1 {
+			t.Errorf("the connections have chosen %v", chosen)
+		}
+	}
+
+	states := make(chan bool, 10)
+	listed.OnState = func(up bool) { states <- up }
+	c := dial(t, listed)
+	defer c.Close()
+	before := comm.UplinkOf(c)
+	stop(servers["a"])
+	if next(t, states) || !next(t, states) || before != (wire.Uplink{Broker: "a"}) || comm.UplinkOf(c) != (wire.Uplink{Broker: "b"}) {
+		t.Errorf("the connection has moved from %+v to %+v, want from a to b", before, comm.UplinkOf(c))
 	}
 }

@@ -83,6 +83,9 @@ func TestSilentBrokerIsLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			first, second := newValve(t), newValve(t)
+			if second.address < first.address { // Of the brokers that gossip finds on its machine, a client prefers the lowest address.
+				first, second = second, first
+			}
 			c, states := dialFirst(t, first, second, byGossip)
 			first.down.Lock()
 			defer first.down.Unlock()

@@ -40,6 +40,7 @@ var viewCases = []struct {
 	{[]Kind{Here}, Abilities{}, always(AbilitiesOf), Header{}},
 	{[]Kind{State}, SameState{Len: 2, Castagnoli: 3, IEEE: 4}, optional(SameStateOf), Header{Count: 2, CRC: 3, Seq: 4}},
 	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},
+	{[]Kind{Beat}, Uplink{Broker: "b", Remote: true}, always(UplinkOf), Header{Broker: "b", Hi: 1}},
 	{[]Kind{Beat}, Registration{Ready: true, Number: 4}, always(RegistrationOf), Header{Count: 1, Rank: 5}},
 	{[]Kind{Beat}, Registration{Number: -1}, always(RegistrationOf), Header{}},
 	{[]Kind{Beat}, NodeWait{Round: 2, Node: 3, Neighbour: 4, Waited: 5, Dropped: 6, Completed: 7}, always(NodeWaitOf), Header{Step: 2, Rank: 3, To: 4, Nanos: 5, Count: 6, At: 7}},
