@@ -78,3 +78,9 @@ func Rebalance(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
 		}
 	}
 }
+
+// RebalanceAfterStep asks a running job to spread its shards when its current step ends, however long that takes. Unlike
+// [Rebalance], it never makes workers compute a step twice, and does not wait for the move.
+func RebalanceAfterStep(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
+	return AskCoordinator(ctx, nc, rec, "rebalance", "patient", nil)
+}

@@ -65,6 +65,17 @@ func (s *scene) untilLead() time.Duration {
 	return s.now - from
 }
 
+// The successor learns the broker of the last beacon. A decision, which names none, does not replace it.
+func TestSuccessorIsToldTheBroker(t *testing.T) {
+	s := newScene(t, "a", nil)
+	s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: 3, Broker: "x"}, nil, nil), s.now)
+	s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: 3}, (&ledger.Decision{N: 3, Kind: ledger.View}).Encode(), nil), s.now)
+	s.pass(2 * time.Second)
+	if leads := s.took(Lead); len(leads) != 1 || leads[0].Broker != "x" {
+		t.Errorf("it runs for coordinator with %+v", leads)
+	}
+}
+
 // Servers run for coordinator one after the other, and wait twice as long after each defeat.
 func TestTurns(t *testing.T) {
 	for rank, me := range place.Ranked("j", place.Coordinator, []string{"a", "b", "c"}) {

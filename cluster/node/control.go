@@ -192,11 +192,16 @@ func (n *Node) resume(req []byte) (any, error) {
 }
 
 // rebalance handles a request to spread a job's shards over the available servers. The reply reports whether they are
-// evenly spread yet.
+// evenly spread yet. req holds the job's name, and the word "patient" if the move is to wait for a long step.
 func (n *Node) rebalance(req []byte) (any, error) {
 	var done atomic.Bool
-	_, err := n.request(req, func(cd *coordDriver) ([]coord.Out, error) {
-		outs, spread, err := cd.c.RequestRebalance(cd.now())
+	name, patient := bytes.CutSuffix(req, []byte(" patient"))
+	_, err := n.request(name, func(cd *coordDriver) ([]coord.Out, error) {
+		request := cd.c.RequestRebalance
+		if patient {
+			request = cd.c.RequestRebalanceAfterStep
+		}
+		outs, spread, err := request(cd.now())
 		done.Store(spread)
 		return outs, err
 	})

@@ -41,6 +41,8 @@ type coordDriver struct {
 	former     string        // the node of the previous coordinator
 	silent     time.Duration // the time since the previous coordinator's last heartbeat
 	versionsAt time.Duration // when askVersions last read the servers' leases
+
+	formerBroker string // see [coord.Config]
 }
 
 // maxJoins limits how many workers are registered concurrently. If a thousand workers joined at once and each wrote to
@@ -56,6 +58,7 @@ func (d *coordDriver) begin(ctx context.Context, from *store.Decided) (err error
 	cfg := coord.ConfigOf(d.job.pipe)
 	cfg.Nonce, cfg.Node, cfg.Owners, cfg.Submitted = rand.Uint64(), d.job.node.opts.Name, d.job.rec.Owners, d.job.rec.Numerics
 	cfg.Leader, cfg.Silent = d.job.rec.Coordinator, d.silent
+	cfg.FormerBroker = d.formerBroker
 	cfg.Echo, cfg.RestAfter = true, restAfter
 	cfg.Clock = time.Now
 	if d.job.node.opts.OneMachine {

@@ -56,12 +56,14 @@ func (r *jobRun) failed(part string) func(why error, again time.Duration) {
 var errDeposed = errors.New("another server coordinates the job")
 
 // keepCoordinator runs the job's coordinator, restarting it after failures, until ctx is done or another coordinator
-// takes over. silent is the time since the last heartbeat of the previous coordinator's server.
-func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
+// takes over. silent is the time since the last heartbeat of the previous coordinator's server, and broker is the broker
+// that its last beacon has named.
+func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration, broker string) {
 	ctx, deposed := context.WithCancel(ctx)
 	defer deposed()
 	d := newCoordDriver(r, metrics.New(r.pipe, r.report(), r.log))
 	d.silent, d.former = silent, r.where().Coordinator
+	d.formerBroker = broker
 	d.candidate.Store(true)
 	r.coordinateWith(d)
 	defer r.coordinateWith(nil)

@@ -7,10 +7,10 @@ import (
 	"tributary/protocol"
 )
 
-// assignBundles is [Assign] for a job whose ranks form bundles of the given size. It deals whole bundles as long as no
-// worker gets more than an even share of the ranks, and divides the bundles that are left over. Workers beyond the
-// number of bundles stay spares, because dividing a bundle for them would multiply its traffic.
-func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int) []ledger.Member {
+// assignBundles is [Assign] for a job whose ranks form bundles of the given size. The ranks of a divided bundle send their
+// own gradients, so it divides the bundles that are left over after an even share only if that shortens a step's
+// computation. Workers beyond the number of bundles stay spares. parallel returns how many ranks a worker computes at once.
+func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int, parallel func(worker string) int) []ledger.Member {
 	live := make(map[string]ledger.Member, len(alive))
 	for _, m := range alive {
 		live[m.Worker] = m
@@ -28,7 +28,30 @@ func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int
 		return ranks
 	}
 	share := (len(ranks) + len(alive) - 1) / len(alive)
-	quota := max(1, share/size)
+	divided := dealBundles(ranks, alive, live, size, max(1, share/size))
+	whole := dealBundles(ranks, alive, live, size, (share+size-1)/size)
+	if batchesInTurn(divided, parallel) < batchesInTurn(whole, parallel) {
+		return divided
+	}
+	return whole
+}
+
+// batchesInTurn returns the most batches that one process computes in a step, one after another.
+func batchesInTurn(ranks []ledger.Member, parallel func(worker string) int) (most int) {
+	load := map[string]int{}
+	for _, m := range ranks {
+		load[m.Worker]++
+	}
+	for worker, count := range load {
+		processes := parallel(worker)
+		most = max(most, (count+processes-1)/processes)
+	}
+	return most
+}
+
+// dealBundles returns a copy of prev in which each worker has up to quota whole bundles. It divides the other bundles.
+func dealBundles(prev, alive []ledger.Member, live map[string]ledger.Member, size, quota int) []ledger.Member {
+	ranks := slices.Clone(prev)
 	bundles, owners := keptFirst(ranks, live, size, quota)
 	whole := min(len(bundles), quota*len(alive))
 	owners, _ = Assign(owners[:whole], alive, protocol.Reassign)

@@ -1,11 +1,13 @@
 package coord
 
 import (
+	"maps"
 	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 
+	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/protocol"
 )
@@ -16,6 +18,52 @@ func lettered(names string) (members []ledger.Member) {
 		members = append(members, ledger.Member{Worker: string(name), Incarnation: 1})
 	}
 	return members
+}
+
+// each stands for workers that all have the given number of processes.
+func each(processes int) func(string) int { return func(string) int { return processes } }
+
+func TestBundleIsDividedOnlyToSaveTime(t *testing.T) {
+	for _, c := range []struct {
+		size, processes int
+		loads           []int
+	}{
+		{8, 8, []int{8, 8, 16}},   // Two batches for a process, as with 11 ranks.
+		{8, 4, []int{10, 11, 11}}, // Three batches instead of four.
+		{24, 8, []int{32, 32, 32}},
+		{2, 2, []int{2, 2, 4}},
+	} {
+		all, left := lettered("abcd"), lettered("acd")
+		calm := assignBundles(make([]ledger.Member, 4*c.size), all, protocol.Reassign, c.size, each(c.processes))
+		ranks := assignBundles(calm, left, protocol.Reassign, c.size, each(c.processes))
+		load := map[ledger.Member]int{}
+		for r, m := range ranks {
+			if load[m]++; calm[r].Worker != "b" && m != calm[r] {
+				t.Errorf("%+v: rank %d has left its live worker", c, r)
+			}
+		}
+		if got := slices.Sorted(maps.Values(load)); !slices.Equal(got, c.loads) {
+			t.Errorf("%+v: the workers have %v ranks", c, got)
+		}
+		if back := assignBundles(ranks, all, protocol.Reassign, c.size, each(c.processes)); !slices.Equal(back, calm) {
+			t.Errorf("%+v: after the return, the ranks are %v", c, back)
+		}
+	}
+}
+
+// The coordinator learns the number of processes from the heartbeats.
+func TestLostBundleOfSharedWorkersStaysWhole(t *testing.T) {
+	o := running(t, func(c *Config) { c.Ranks, c.Bundle = 6, 2 })
+	if got := names(o.c.led.Ranks); got != "a1 a1 b2 b2 a1 b2" {
+		t.Fatalf("workers with one process have the ranks %q", got)
+	}
+	for _, w := range o.c.workers.order {
+		two := wire.FormatProcesses([]wire.Process{{Index: 0, Name: "p"}, {Index: 1, Name: "q"}})
+		o.hear(wire.Header{Kind: wire.Beat, Worker: w.name, Incarnation: w.inc, Seq: w.nonce, Processes: two}, nil)
+	}
+	if got := names(o.c.led.Ranks); got != "a1 a1 b2 b2 a1 a1" {
+		t.Errorf("workers with two processes have the ranks %q", got)
+	}
 }
 
 func TestAssignBundles(t *testing.T) {
@@ -30,7 +78,7 @@ func TestAssignBundles(t *testing.T) {
 		{"a spare takes a lost bundle", "aaabbb", "bc", "cccbbb", protocol.Reassign},
 		{"the job waits", "aaabbb", "bc", "aaabbb", protocol.Wait},
 	} {
-		got := assignBundles(lettered(c.prev), lettered(c.alive), c.policy, 3)
+		got := assignBundles(lettered(c.prev), lettered(c.alive), c.policy, 3, each(1))
 		if !slices.Equal(got, lettered(c.want)) {
 			t.Errorf("%s: got %v, want %s", c.what, got, c.want)
 		}
@@ -43,7 +91,7 @@ func TestAssignBundlesProperties(t *testing.T) {
 		ranks := make([]ledger.Member, size*bundles)
 		for range 6 {
 			alive := drawAlive(t, "alive")
-			if ranks = assignBundles(ranks, alive, protocol.Reassign, size); len(alive) == 0 {
+			if ranks = assignBundles(ranks, alive, protocol.Reassign, size, each(1)); len(alive) == 0 {
 				continue
 			}
 			if slices.ContainsFunc(ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) }) {
@@ -59,7 +107,7 @@ func TestAssignBundlesProperties(t *testing.T) {
 			if divided > bundles%len(alive) {
 				t.Fatalf("%d bundles are divided among %d workers: %v", divided, len(alive), ranks)
 			}
-			if again := assignBundles(ranks, alive, protocol.Reassign, size); !slices.Equal(again, ranks) {
+			if again := assignBundles(ranks, alive, protocol.Reassign, size, each(1)); !slices.Equal(again, ranks) {
 				t.Fatalf("ranks move without a reason from %v to %v", ranks, again)
 			}
 		}

@@ -33,6 +33,7 @@ type Config struct {
 	Owners        []string      // the node of each shard when the job was submitted
 	Leader        string        // the node of the first coordinator; empty: Node
 	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
+	FormerBroker  string        // the previous coordinator's broker, if workers of other machines were using it
 	Servers       int           // maximum number of servers that hold shards; 0: all
 	Replace       time.Duration // silence after which a server counts as lost; 0: never
 	SaveAfter     time.Duration // training time without a regular checkpoint after which one is taken; 0: never

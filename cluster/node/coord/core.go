@@ -19,6 +19,8 @@ type core struct {
 	awake          time.Duration // time of the latest call
 	excusedAt      time.Duration // when the latest excused time ended; 0: there was none
 	started        time.Duration // when this coordinator began to wait for workers and servers
+	vacantSince    time.Duration // when the previous coordinator's server fell silent
+	resumed        bool          // this coordinator has been asked to resume the job
 	listener       roster.Listener
 	disconnectedAt time.Duration           // when the broker became unreachable; 0: it is reachable
 	joined         time.Duration           // when the broker became reachable again
@@ -29,7 +31,7 @@ type core struct {
 
 func newCore(cfg Config, now time.Duration) core {
 	cfg.Phases = max(1, cfg.Phases)
-	c := core{cfg: cfg, awake: now, started: now, listener: roster.NewListener(cfg.Echo, now)}
+	c := core{cfg: cfg, awake: now, started: now, vacantSince: now - cfg.Silent, listener: roster.NewListener(cfg.Echo, now)}
 	c.led.Keep = cfg.Checkpoints
 	c.led.Recent = cfg.Recent()
 	c.led.Numerics = cfg.Submitted
@@ -44,6 +46,7 @@ func (c *core) advance(idle bool, now time.Duration) (excused time.Duration) {
 	if excused != 0 {
 		c.excusedAt = now
 		c.postpone(&c.started, excused)
+		c.postpone(&c.vacantSince, excused)
 	}
 	return excused
 }
@@ -60,6 +63,12 @@ func (c *core) postpone(start *time.Duration, excused time.Duration) {
 
 // restartWaits gives workers and servers as much time to report as they have when a coordinator starts.
 func (c *core) restartWaits(now time.Duration) { c.started = now }
+
+// noteResume makes the coordinator wait for workers and servers that start anew.
+func (c *core) noteResume(now time.Duration) {
+	c.resumed = true
+	c.restartWaits(now)
+}
 
 // requestHalt asks for the job to be halted, and reports whether this is the first reason for that.
 func (c *core) requestHalt(why string) bool {

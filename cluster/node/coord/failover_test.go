@@ -187,7 +187,7 @@ func TestStalledBackup(t *testing.T) {
 	if o.serve(8*time.Second, beat1, beat2); o.c.stop.moving() || o.c.led.LastFailover.Cause != ledger.Stalled {
 		t.Errorf("%+v", o.c.Status(o.now))
 	}
-	if o.serve(2*time.Second, beat1, beat2); !o.c.stop.repairing() {
+	if o.serve(2*time.Second, beat1, beat2); o.c.stop.currentKind() != stopToRepair {
 		t.Errorf("no repair: %+v", o.c.Status(o.now))
 	}
 }
@@ -215,7 +215,7 @@ func TestRepairNeverRollsBack(t *testing.T) {
 		o.hear(restarted2.Encode("job"))
 		o.tick(longestGap)
 	}
-	if !o.c.stop.repairing() || o.c.led.Timeline != 1 {
+	if o.c.stop.currentKind() != stopToRepair || o.c.led.Timeline != 1 {
 		t.Errorf("%+v", o.last())
 	}
 }
@@ -232,7 +232,7 @@ func TestRepairKeepsResiduals(t *testing.T) {
 			o.fromPrimary(i%2, wire.Header{Kind: wire.Staged, Step: step, Rank: uint32(i / 2), Worker: m.Worker, Incarnation: m.Incarnation, View: o.c.led.View})
 		}
 	}
-	if !o.c.stop.repairing() || o.c.stop.at != 3 {
+	if o.c.stop.currentKind() != stopToRepair || o.c.stop.at != 3 {
 		t.Errorf("after step %d: %+v", o.c.led.Next, o.c.stop)
 	}
 }

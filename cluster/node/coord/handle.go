@@ -33,6 +33,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	}
 	if m.Kind == wire.Serving {
 		c.placement.handleBeat(m, now)
+		c.workers.observeBroker(m, now)
 		return
 	}
 	if !c.Leads() {
@@ -48,6 +49,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		c.workers.join(m, now)
 	case wire.Beat:
 		c.handleBeat(m, now)
+		c.workers.observeBroker(m, now)
 		c.workers.observeProcesses(m)
 		c.workers.observeNodes(m)
 		c.workers.observeUnreachable(m)

@@ -113,6 +113,7 @@ func TestKindsOfStoredStops(t *testing.T) {
 		stopToFinishElsewhere: {Final: true, Move: true},
 		stopToMove:            {Reason: "ps-2 is leaving", Move: true},
 		stopToRepair:          {Reason: "new backups are starting", Move: true},
+		stopToSpread:          {Reason: "a further server takes shards", Move: true},
 		stopToHalt:            {Reason: full, Move: true},
 	} {
 		s := newStopAlone()

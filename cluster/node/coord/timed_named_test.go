@@ -100,7 +100,7 @@ func (j *timedJob) recorded() string {
 			all = append(all, fmt.Sprint(d.Step))
 		}
 	}
-	if j.c.stop.onlySaves() {
+	if j.c.stop.currentKind() == stopToSave {
 		all = append(all, "move")
 	}
 	return strings.Join(all, ", ")

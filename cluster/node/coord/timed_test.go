@@ -50,7 +50,7 @@ func TestRequestsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 		o.serve(61*time.Second, beats...)
 		o.held(3)
 		o.serve(time.Minute, beats...)
-		if !o.c.stop.onlySaves() || o.c.stop.givenUp {
+		if o.c.stop.currentKind() != stopToSave || o.c.stop.givenUp {
 			t.Fatalf("want a move that waits for its step, got %+v", o.last())
 		}
 		command(o)
@@ -61,6 +61,7 @@ func TestRequestsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 	}
 }
 
+// A worker that hangs delays new backups no longer behind a move that only saves than it does in a repair.
 func TestRepairDoesNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 	o := replicated(t, func(c *Config) { c.SaveAfter = time.Minute })
 	o.report(3, 3)
@@ -68,10 +69,10 @@ func TestRepairDoesNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 	o.held(3)
 	o.serve(time.Minute, beat1)
 	o.placed("ps-1 ps-1", "")
-	if !o.c.led.Stopped || !o.c.stop.onlySaves() || o.c.stop.givenUp {
+	if !o.c.led.Stopped || o.c.stop.currentKind() != stopToSave || o.c.stop.givenUp {
 		t.Fatalf("want a move that waits for its step while no repair is possible, got %+v", o.c.stop)
 	}
-	o.serve(time.Second, beat1, restarted2)
+	o.serve(repairPatience, beat1, restarted2)
 	if !o.c.stop.givenUp {
 		t.Fatal("the job does not stop in place")
 	}

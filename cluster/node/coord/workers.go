@@ -20,10 +20,12 @@ type workerSet struct {
 	viewed uint64          // value of moves when the rank assignment was last found to be current
 
 	timeouts []stepTimeout // the latest ones, the oldest first
+	brokers  brokerSet
 }
 
 func newWorkerSet(c *core) *workerSet {
-	return &workerSet{core: c, byName: map[string]*worker{}, enlist: map[string]bool{}}
+	return &workerSet{core: c, byName: map[string]*worker{}, enlist: map[string]bool{},
+		brokers: brokerSet{heard: map[string]time.Duration{}}}
 }
 
 type worker struct {
@@ -46,6 +48,9 @@ type worker struct {
 	mutedUntil time.Duration
 
 	processes string // those that share it; see [wire.ParseProcesses]
+	// parallel is the most processes that have shared it, and so the number of ranks that it computes at once.
+	parallel int
+	uplink   wire.Uplink
 	// unreachable names the servers to which it cannot connect.
 	unreachable string
 }
@@ -114,7 +119,7 @@ func (ws *workerSet) timedOut(w *worker, now time.Duration) bool {
 // expire gives up on the workers that have been silent for too long.
 func (ws *workerSet) expire(now time.Duration) {
 	for _, w := range ws.order {
-		if w.alive && ws.timedOut(w, now) {
+		if w.alive && ws.timedOut(w, now) && !ws.mayBeMoving(w.uplink, w.seen, now) {
 			w.alive = false
 			ws.moves++
 			ws.note("worker %s is silent for %v and counts as lost", w.name, (now - w.seen).Round(time.Millisecond))

@@ -9,10 +9,13 @@ import (
 // assign returns the job's next rank assignment after prev; see [Assign].
 func (ws *workerSet) assign(prev, alive []ledger.Member) (ranks []ledger.Member, out []bool) {
 	if ws.cfg.Bundle > 1 {
-		return assignBundles(prev, alive, ws.cfg.OnLoss, ws.cfg.Bundle), nil
+		return assignBundles(prev, alive, ws.cfg.OnLoss, ws.cfg.Bundle, ws.parallel), nil
 	}
 	return Assign(prev, alive, ws.cfg.OnLoss, ws.cfg.Needed...)
 }
+
+// parallel returns the number of ranks that the named live worker computes at once.
+func (ws *workerSet) parallel(name string) int { return max(1, ws.byName[name].parallel) }
 
 // orphans reports whether any rank lacks a live worker.
 func (ws *workerSet) orphans(alive []ledger.Member) bool {
