@@ -48,6 +48,16 @@ func (m *measurements) values(row, measure string) sample {
 	return all
 }
 
+// has reports whether some run of a row has the measure.
+func (m *measurements) has(row, measure string) bool {
+	for _, run := range m.Rows[row].Runs {
+		if len(run.Values[measure]) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 func (m *measurements) setting(row, name string) float64 {
 	value, ok := m.Rows[row].Settings[name].(float64)
 	if !ok {

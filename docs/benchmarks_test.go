@@ -73,6 +73,9 @@ func (m *measurements) headline() string {
 	t.add(fmt.Sprintf("share of DDP's failure-free speed if a machine fails every %g minutes, against elastic torchrun; both save every 30 s; %s",
 		m.setting("losses", "period")/60, m.model("losses")), m.keptSpeed("spot:default"), m.keptSpeed(fairTorchrun))
 	t.add("the same with `replicas: 2`", m.keptSpeed("spot:replicas"), m.keptSpeed(fairTorchrun))
+	if m.has("losses", "spot:bundle share") {
+		t.add("the same with `--replicas 2 --bundle 3`", m.keptSpeed("spot:bundle"), m.keptSpeed(fairTorchrun))
+	}
 	return t.String()
 }
 
@@ -142,6 +145,9 @@ func (m *measurements) losses() string {
 	}
 	add("spot:default", "the defaults of `--machines`, which save about every 30 s")
 	add("spot:replicas", "the same with `replicas: 2`")
+	if m.has("losses", "spot:bundle share") {
+		add("spot:bundle", "the same with `--replicas 2 --bundle 3`, and batches a third as long")
+	}
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+

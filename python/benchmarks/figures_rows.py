@@ -58,7 +58,7 @@ def memory(millions: int, seconds: int) -> Row:
 
 
 ROWS = [
-    losses("default", "replicas", "torchrun-30s"),
+    losses("default", "replicas", "bundle", "torchrun-30s"),
     machines("4x4", "4x4+4", turns=2, seconds=140),
     machines("overlap", "clip", turns=2, seconds=190),
     machines("one-peer", turns=1, seconds=275),

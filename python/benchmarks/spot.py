@@ -23,7 +23,9 @@ from switch import Switch, address
 MBIT = 25
 PERIOD, AWAY = 180, 30  # seconds
 WARMUP, CALM = 3, 20  # steps before the first loss
-SETTINGS: dict[str, dict] = {"default": {}, "replicas": {"replicas": 2}, "5m": {"checkpoint": {"after": "5m"}}}
+SETTINGS: dict[str, dict] = {"default": {}, "replicas": {}, "bundle": {}, "5m": {"checkpoint": {"after": "5m"}}}
+REPLICAS = {"replicas": 2, "bundle": 2}
+BUNDLES = {"bundle": 3}  # the ranks of a machine, which share the time of its batch
 SAVE_AFTER = {"torchrun": 300, "torchrun-30s": 30}  # seconds between checkpoints; our default has 30 at the least
 VARIANTS = [*SETTINGS, *SAVE_AFTER]
 
@@ -58,7 +60,9 @@ class Cluster:
         else:
             command = [testbed.PS, "run", "--python", sys.executable, "--job", "job"]
             command += ["--machines", ",".join(map(address, range(MACHINES)))]
-            command += [spot_script.__file__, json.dumps(SETTINGS[self.variant])]
+            bundle = BUNDLES.get(self.variant, 1)
+            command += ["--replicas", str(REPLICAS.get(self.variant, 1)), "--bundle", str(bundle)]
+            command += [spot_script.__file__, json.dumps(SETTINGS[self.variant]), str(bundle)]
         return self.switch.start(*self.switch.on(machine), *command, TORCH_DISABLE_SHARE_RDZV_TCP_STORE="1").pid
 
     def marks(self) -> list[Mark]:
@@ -83,7 +87,7 @@ class Cluster:
         self.switch.unplug(machine)
         testbed.kill_tree(self.launchers[machine])
         time.sleep(AWAY)
-        self.switch.plug(machine)
+        self.switch.boot(machine)
         self.launchers[machine] = self._launch(machine)
         time.sleep(AWAY)
         testbed.wait_until(lambda: self.marks()[-1].time > lost + AWAY, "the job trains again", PERIOD - 2 * AWAY)

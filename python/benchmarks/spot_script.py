@@ -62,7 +62,8 @@ def under_torchrun(save_after: float) -> None:
         state["steps"] += size / MACHINES
 
 
-def under_tributary(settings: dict) -> None:
+def under_tributary(settings: dict, bundle: int) -> None:
+    """Trains with `bundle` ranks for each machine, which together take as long as one batch under torchrun."""
     import numpy
     import tributary
 
@@ -76,7 +77,7 @@ def under_tributary(settings: dict) -> None:
             for rank in work.ranks:
                 if rank == 0:
                     note(work.step)
-                time.sleep(COMPUTE)
+                time.sleep(COMPUTE / bundle)
                 gradient[::1024] = rank  # Equal gradients of two ranks would cause a warning.
                 session.push(rank, {"w": gradient})
 
@@ -85,4 +86,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "torchrun":
         under_torchrun(float(sys.argv[2]))
     else:
-        under_tributary(json.loads(sys.argv[1]))
+        under_tributary(json.loads(sys.argv[1]), int(sys.argv[2]))

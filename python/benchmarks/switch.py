@@ -8,7 +8,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from testbed import Testbed, wait_until
+from testbed import Testbed, kill_tree, wait_until
 
 
 def address(machine: int) -> str:
@@ -27,19 +27,24 @@ class Switch(Testbed):
         self.holders: list[int] = []  # for each machine, a process that keeps its namespaces
         self._shell([], "ip link add switch up type bridge")
         self.callback(self._shell, [], "ip link del switch")
+        self.mbit = mbit
         for machine in range(count):
-            self._add(machine, mbit)
+            self.holders.append(self._create_namespaces())
+            self._connect(machine)
+            self.callback(self._shell, [], f"ip link del port{machine}")
         self.env.update(GLOO_SOCKET_IFNAME="eth0")
 
     def _shell(self, prefix: list[str], *lines: str) -> None:
         subprocess.run([*prefix, "sh", "-ec", "\n".join(lines)], check=True)
 
-    def _add(self, machine: int, mbit: float) -> None:
+    def _create_namespaces(self) -> int:
         holder = self.start("unshare", "--net", "--uts", "sleep", "infinity").pid
         wait_until(lambda: network_of(holder) != network_of("self"), "the machine exists")
-        self.holders.append(holder)
-        self._shell([], f"ip link add port{machine} up master switch type veth peer name eth0 netns {holder}")
-        self.callback(self._shell, [], f"ip link del port{machine}")
+        return holder
+
+    def _connect(self, machine: int) -> None:
+        peer = f"name eth0 address 02:00:00:00:00:{machine + 1:02x} netns {self.holders[machine]}"
+        self._shell([], f"ip link add port{machine} up master switch type veth peer {peer}")
         self._shell(
             self.on(machine),
             f"hostname m{machine}",
@@ -48,8 +53,8 @@ class Switch(Testbed):
             "ip link set eth0 up",
             "ip route add 192.0.2.0/24 dev eth0 congctl cubic",
         )
-        if mbit:
-            shape = f"root tbf rate {mbit}mbit burst 128kb latency 20ms"
+        if self.mbit:
+            shape = f"root tbf rate {self.mbit}mbit burst 128kb latency 20ms"
             self._shell([], f"tc qdisc add dev port{machine} {shape}")
             self._shell(self.on(machine), "ip link set eth0 gso_max_size 16000", f"tc qdisc add dev eth0 {shape}")
 
@@ -66,8 +71,15 @@ class Switch(Testbed):
     def unplug(self, machine: int) -> None:
         self._shell([], f"ip link set port{machine} down")
 
-    def plug(self, machine: int) -> None:
-        self._shell([], f"ip link set port{machine} up")
+    def boot(self, machine: int) -> None:
+        """Connects an unplugged machine again, with a new network stack.
+
+        The old one still has the sockets of killed processes, and would send the heartbeats that they have buffered.
+        """
+        self._shell([], f"ip link del port{machine}")
+        kill_tree(self.holders[machine])
+        self.holders[machine] = self._create_namespaces()
+        self._connect(machine)
 
     def traffic(self, machine: int) -> tuple[int, int]:
         """Returns the bytes that a machine has sent and received."""

@@ -49,6 +49,9 @@ bench-machines: TURNS = 3
 bench-machines: build ## a step on 4 to 16 machines, beside DDP; needs root and make python-current; ROWS="4x4 cost spot:default" TURNS=1
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_machines.py --turns $(TURNS) $(ROWS)
 
+bench-return: build ## the seconds of a machine's loss and return, and a calm step with and without replicas; needs root and make python-current
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_return.py $(ROWS)
+
 bench-growth: ## messages and CPU time of each of 4, 32 and 128 simulated machines; needs Linux
 	$(GO) test -run '^$$' -bench Growth -benchtime 1x -timeout 1h ./sim/faults
 
