@@ -2,7 +2,7 @@
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-round bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
-.PHONY: bench-links bench-goodput bench-machines bench-growth bench-launchers
+.PHONY: bench-links bench-goodput bench-machines bench-return bench-growth bench-launchers
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
