@@ -49,6 +49,7 @@ class Losses(Machines):
 
     def test_replicas_repeat_no_step(self):
         self.prepare(3)
+        self.says(self.unlisted("--replicas", "2"), "list two or more machines")
         first, *others = self.launch_all("--replicas", "2")
         self.reach(13)
         self.forget_steps()
