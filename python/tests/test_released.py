@@ -13,7 +13,7 @@ from listed import Machines
 from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
-LATEST = "9d5201bf.tar.gz"
+LATEST = "c796c0ff.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
@@ -51,12 +51,13 @@ class Released(Machines):
         self.assertEqual(self.result(output), self.result((self.dir / "final/fit.txt").read_text()))
 
 
-class OwnClients(Launch):
+class OwnCode(Launch):
     def stores(self, name):
         """Unpacks the folder `name` of each release that has it, and yields its path and the expected result."""
         archives = archives_with(name)
         self.assertTrue(archives)
         shutil.copy(RELEASED / "jobs/own.py", self.dir)
+        shutil.copy(RELEASED / "jobs/optimizer.py", self.dir)
         for archive in archives:
             home = self.dir / archive.name
             home.mkdir()
@@ -75,3 +76,9 @@ class OwnClients(Launch):
     def test_nodes_resume(self):
         for folder, result in self.stores("nodes"):
             self.assert_resumed(self.run_to_end("-n", "2", "--dir", folder, "own.py", "nodes"), 21, result)
+
+    def test_an_optimizer_in_the_workers_resumes(self):
+        for folder, result in self.stores("optimizer"):
+            output = self.run_to_end("-n", "2", "--dir", folder, "optimizer.py")
+            self.assertEqual(min(map(int, re.findall(r"pulled (\d+)", output))), 13, output)
+            self.assertEqual(set(re.findall(r"result (\w+)$", output, re.M)), {result}, output)
