@@ -59,26 +59,6 @@ func (l *Loss) Climb() []float64 {
 
 func init() {
 	Register(Def{
-		Name:  "score",
-		Doc:   "resists adversarial changes of the features, without losing accuracy for it",
-		Paper: "Pang et al., ICML 2022, arXiv:2202.10103; P2333/SCORE core/utils/trades.py",
-		Formula: `With the probabilities p of an example, p' of its adversarial copy and the smoothed label t,
-
-    |p − t|² + beta·|p' − p|²
-
-The copy maximises the second term.`,
-		Notes:   []string{"A step costs iterations more gradients."},
-		Hypers:  append(attack(8.0/255, 2.0/255, 10), number("beta", 4, 0, inf, "weight of the copies"), number("label_smoothing", 0, 0, 1, "share of the label that goes to other classes")),
-		Metrics: []Metric{robustMetric},
-		Against: func(b *Batch) tape.Value { return b.apart(b.Get("logits").Softmax()) },
-		Loss: func(b *Batch) tape.Value {
-			p, k, ls := b.Get("logits").Softmax(), b.Get("logits").Cols(), b.Float("label_smoothing")
-			other := ls / float64(max(1, k-1))
-			miss := p.Sub(b.tape.Full(len(b.Labels), 1, 1-float64(k)*other).ScatterCols(b.Labels, k)).Plus(-other)
-			return miss.Mul(miss).SumRows().Add(b.apart(p).Scale(b.Float("beta")))
-		},
-	})
-	Register(Def{
 		Name:  "comp_sum_adversarial",
 		Doc:   "comp_sum that resists adversarial changes of the features",
 		Paper: "Mao, Mohri and Zhong, arXiv:2304.07288, recalled",
@@ -96,12 +76,6 @@ The copy maximises |D|.`,
 			return b.compSum(z.LogSumExp().Sub(z.GatherCols(b.Labels))).Add(b.shift().Scale(b.Float("nu")))
 		},
 	})
-}
-
-// apart is how far the probabilities of copies are from p, squared.
-func (b *Batch) apart(p tape.Value) tape.Value {
-	d := b.Get(Adversarial).Softmax().Sub(p)
-	return d.Mul(d).SumRows()
 }
 
 // shift is by how much copies change the lead of the right class over the others.

@@ -65,7 +65,7 @@ func strength(beta float64) optim.Hyper {
 }
 
 // is reports whether a hyper-parameter is a word.
-func (a answers) is(name, word string) bool { return a.Hyper.String(name) == word }
+func (b *Batch) is(name, word string) bool { return b.Hyper.String(name) == word }
 
 // indexes is a column of whole numbers.
 func (a answers) indexes(name string) []int {

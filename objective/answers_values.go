@@ -28,18 +28,32 @@ func init() {
 		Formula: `With A the generalised advantage of token_reward − kl·(old − ref), over all tokens,
 
     square: (logp − old − A/lambda)² + vf/2·(value − return)²
-    log:    −logp·exp(A/lambda) + vf/2·(value − return)²`,
-		Notes: []string{"log is advantage-weighted regression, the paper's baseline.", "Advantages are not whitened. Without the column old_value they come from the present critic."},
+    log:    −logp·exp(A/lambda) + vf/2·(value − return)²
+
+With anchor ref, the square has logp − ref in place of logp − old, and kl has no effect.`,
+		Notes: []string{"The authors' loss has anchor ref and whiten (microsoft/RLHF-APA). The defaults keep the results of stored jobs.",
+			"log is advantage-weighted regression, the paper's baseline.", "Without the column old_value, advantages come from the present critic."},
 		Hypers: append([]optim.Hyper{oneOf("form", "see the formula", "square", "log"), number("lambda", 1, 1e-9, inf, "temperature"),
-			number("vf", 1, 0, inf, "weight of the critic's loss"), number("kl", 0.05, 0, inf, "penalty in the reward")}, returns...),
+			number("vf", 1, 0, inf, "weight of the critic's loss"), number("kl", 0.05, 0, inf, "penalty in the reward"),
+			oneOf("anchor", "the policy that wrote the answers, or the reference", "old", "ref"),
+			{Name: "whiten", Default: false, Doc: "A gets the mean 0 and the deviation 1 over the batch's tokens"}}, returns...),
 		Columns: []string{"token_reward", "old", "ref", "states"},
 		Policy:  &Policy{Own: func(_ optim.Values, s Shape) []layout.Tensor { return valueNet.tensors(s.Inputs, criticWidth) }},
 	}, func(a answers) tape.Value {
-		reward := a.Get("token_reward").Sub(a.Get("old").Sub(a.Get("ref")).Scale(a.Float("kl")))
+		reward := a.Get("token_reward")
+		if a.is("anchor", "old") {
+			reward = reward.Sub(a.Get("old").Sub(a.Get("ref")).Scale(a.Float("kl")))
+		}
 		advantage, miss := a.fitted(a.stateValue(), reward)
+		if a.Hyper.Bool("whiten") {
+			advantage = whitened(advantage)
+		}
 		target, critic := advantage.Scale(1/a.Float("lambda")), miss.Scale(a.Float("vf"))
 		if a.is("form", "log") {
 			return critic.Sub(a.logp().Mul(a.importance(target)))
+		}
+		if a.is("anchor", "ref") {
+			return critic.Add(a.squared(a.gain().Sub(target)))
 		}
 		return critic.Add(a.squared(a.drift().Sub(target)))
 	})
@@ -75,6 +89,13 @@ func init() {
 			return append(q, valueNet.tensors(s.Inputs, criticWidth)...)
 		}},
 	}, answers.inverse)
+}
+
+// whitened returns the column x with the mean 0 and the sample variance 1.
+func whitened(x tape.Value) tape.Value {
+	centered := x.Sub(x.Mean())
+	variance := centered.Mul(centered).Sum().Scale(1 / float64(max(1, x.Rows()-1)))
+	return centered.Div(variance.Plus(1e-8).Sqrt())
 }
 
 // shifted is each token's score less the reference's.

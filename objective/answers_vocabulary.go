@@ -30,23 +30,31 @@ func init() {
 		Formula: `With d = ln p_ref − ln p, and R = Σ p_ref·d over an answer's positions and the tokens whose d exceeds its quantile 1 − confidence,
 
     1: −ln σ(beta·(u − R(rejected) + R(chosen)))
-    2: −ln σ(beta·(u − alpha·(R(rejected) − constant R(chosen))))`,
-		Notes: []string{"With risk kl all tokens count, which is TDPO.", "The authors' code takes a quantile in each half of the vocabulary: split."},
+    2: −ln σ(beta·(u − alpha·(R(rejected) − constant R(chosen))))
+
+With risk erm, a position adds ln(Σ p_ref·exp(mu·d))/mu to R.`,
+		Notes: []string{"With risk kl all tokens count, which is TDPO.", "The authors' code takes a quantile in each half of the vocabulary: split.",
+			"Recalled: erm is the textbook's entropic risk, which the authors' code lacks. Its sign follows the upper tail of cvar, and the default of mu is ours."},
 		Hypers: []optim.Hyper{strength(0.1), number("alpha", 0.5, 0, inf, "weight of the risk in variant 2"),
-			{Name: "variant", Default: 1, Min: 1, Max: 2, Doc: "of the formula"}, oneOf("risk", "tail, or all tokens", "cvar", "kl"),
-			number("confidence", 0.95, 0, 1, "share of the vocabulary in the tail"), {Name: "split", Default: false, Doc: "as the authors' code"}},
+			{Name: "variant", Default: 1, Min: 1, Max: 2, Doc: "of the formula"}, oneOf("risk", "tail, all tokens, or entropic", "cvar", "kl", "erm"),
+			number("confidence", 0.95, 0, 1, "share of the vocabulary in the tail"), {Name: "split", Default: false, Doc: "as the authors' code"},
+			number("mu", 1, 1e-6, inf, "aversion to risk of erm")},
 		Columns: withPairs("ref", "ref_logits"),
 	}, func(a answers) tape.Value {
 		ref := a.Get("ref_logits").LogSoftmax()
 		d := ref.Sub(a.Get("logits").LogSoftmax())
 		switch width := d.Cols(); {
-		case a.is("risk", "kl"):
+		case !a.is("risk", "cvar"):
 		case a.Hyper.Bool("split"):
 			d = a.tail(d.Columns(0, width/2)).ConcatCols(a.tail(d.Columns(width/2, width)))
 		default:
 			d = a.tail(d)
 		}
-		risk := a.total(a.visited(ref.Exp().Mul(d).SumRows()))
+		byPosition := ref.Exp().Mul(d).SumRows()
+		if mu := a.Float("mu"); a.is("risk", "erm") {
+			byPosition = ref.Add(d.Scale(mu)).LogSumExp().Scale(1 / mu)
+		}
+		risk := a.total(a.visited(byPosition))
 		if a.Hyper.Int("variant") == 1 {
 			return a.logistic(a.implicit().Add(a.margin(risk)))
 		}
