@@ -14,11 +14,12 @@ func init() {
 		Differs: []string{
 			"One draw of random signs per step, the same for all ranks, and a Hessian at every step.",
 			"Every rank pushes |H·z| of its own batch, and the mean of those is squared. So several ranks give at least what one batch of all their examples would, in which signs cancel first.",
-			"The mean over space is taken for kernels of four dimensions alone.",
+			"Kernels of four dimensions get the mean over space. Matrices get the mean over runs of block elements in row-major order, as in the authors' code for translation; that a shorter last run has its own mean is ours.",
 			"Decay is decoupled and ε added after the correction, to the power hessian_power of the root.",
 		},
 		Hypers: append(adamHypers(0.15, 1e-4, 0, "decoupled decay: w shrinks by lr·weight_decay"),
-			number("hessian_power", 1, 0, 1, "power of the root of the second moment: 1 is Newton-like, 0 gradient descent")),
+			number("hessian_power", 1, 0, 1, "power of the root of the second moment: 1 is Newton-like, 0 gradient descent"),
+			count("block", 1, 1, 1<<30, "length of the runs of a matrix over which |H·z| is averaged")),
 		New32: newAdaHessian[float32],
 		New64: newAdaHessian[float64],
 	})
@@ -47,6 +48,7 @@ func newAdaHessian[T Float](v Values) (Rule[T], error) {
 	spec := elementWise("adahessian", Slot{Name: "m"}, Slot{Name: "h"})
 	spec.Phases[0].Needs = []Role{Grad, HessDiag}
 	spec.AbsHessian = true
+	spec.HessianBlock = v.Int("block")
 	return &adaHessian[T]{adamValues(v), v.Float("hessian_power"), spec}, nil
 }
 

@@ -11,22 +11,24 @@ func init() {
 
     m ← β₁·m + (1−β₁)·g,  v ← β₂·v + (1−β₂)·g²
     d₁ = 1 + β₂ᵗ · v/(v+ε),  d₂ = 1 + β₁ᵗ · m²/(m²+ε)
-    w ← w·(1 − lr·λ) − (lr/c₁) · (m + g)·d₁ / (√((v/c₂)·d₂) + ε)`,
+    w ← w·(1 − lr·λ) − (lr/c₁) · (m + g)·d₁ / (√((v/c₂)·d₂) + ε)
+
+With growing, the second term is multiplied by ln √(2·(t + 1)).`,
 		Differs: []string{
-			"The factor √2 of an earlier text, which exadam.py still defines, is not applied, as there.",
+			"The paper's first version has a step size that grows without bound, and its author withdrew that in the second. The default follows the second version, and growing the first.",
 			"The gradient beside m is divided by 1 − β₁ᵗ as well (exadam.py).",
 			"Weight decay is decoupled, lr·weight_decay.",
 		},
-		Hypers: adamHypers(1e-3, 1e-8, 0, "decoupled decay: w shrinks by lr·weight_decay"),
-		New32:  newEXAdam[float32],
-		New64:  newEXAdam[float64],
+		Hypers: append(adamHypers(1e-3, 1e-8, 0, "decoupled decay: w shrinks by lr·weight_decay"),
+			flag("growing", false, "the step size grows with the logarithm of the update's number; the decay keeps lr")),
+		New32: newEXAdam[float32],
+		New64: newEXAdam[float64],
 	})
 }
 
 // exadam is EXAdam, by the formula above.
 //
-// The factor √2 of an earlier text of the paper, which the reference still
-// defines, is not applied, as there. Tensors marked NoDecay have λ = 0.
+// Tensors marked NoDecay have λ = 0.
 //
 // Out may be W; other overlaps are not allowed. A NaN or Inf in g reaches the
 // same element of w, m and v and no other, and so does a gradient whose square
@@ -35,11 +37,12 @@ func init() {
 // Adly, "EXAdam: The Power of Adaptive Cross-Moments", arXiv:2412.20302.
 type exadam[T Float] struct {
 	adamHyper
-	spec Spec
+	growing bool
+	spec    Spec
 }
 
 func newEXAdam[T Float](v Values) (Rule[T], error) {
-	return &exadam[T]{adamValues(v), elementWise("exadam", moments()...)}, nil
+	return &exadam[T]{adamValues(v), v.Bool("growing"), elementWise("exadam", moments()...)}, nil
 }
 
 // Spec returns the description of the update rule.
@@ -48,7 +51,11 @@ func (r *exadam[T]) Spec() *Spec { return &r.spec }
 // Prepare stores EXAdam's step size, bias correction terms and weight decay factor in k.Coef.
 func (r *exadam[T]) Prepare(_ int, k *Step) {
 	p1, p2 := powInt(r.b1, k.T), powInt(r.b2, k.T)
-	k.Coef = append(k.Coef[:0], k.LR/(1-p1), 1/(1-p2), p1, p2, 1-float64(k.LR*r.wd))
+	step := k.LR / (1 - p1)
+	if r.growing {
+		step = float64(step * (logReal(float64(2*k.T+2)) / 2))
+	}
+	k.Coef = append(k.Coef[:0], step, 1/(1-p2), p1, p2, 1-float64(k.LR*r.wd))
 }
 
 // Apply updates both moments and writes the parameters after an EXAdam step to s.Out.

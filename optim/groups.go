@@ -61,12 +61,14 @@ func Groups[T Float](rules []GroupRule[T]) (Rule[T], error) {
 		spec := r.parts[i].spec
 		r.spec.NeedsLoss = r.spec.NeedsLoss || spec.NeedsLoss
 		r.spec.AbsHessian = r.spec.AbsHessian || spec.AbsHessian
+		r.spec.HessianBlock = max(r.spec.HessianBlock, spec.HessianBlock)
 		r.spec.Runs = r.spec.Runs && spec.Runs
 		r.spec.overridable = append(r.spec.overridable, spec.overridableIn(0))
 		r.spec.Game, r.spec.Compete = r.spec.Game || spec.Game, spec.Compete
 	}
 	r.spec.Perturb = r.parts[0].spec.Perturb
 	r.spec.Optional = r.optional()
+	r.spec.Idle = r.idle
 	r.spec.Phases[0].Passes = r.passes()
 	r.reduces = r.spec.Reductions() > 0
 	if err := r.slots(); err != nil {
@@ -134,7 +136,7 @@ func (r *groups[T]) agree() error {
 		if !slices.Contains(spec.AllRoles(), HessDiag) {
 			continue
 		}
-		if hessian != nil && hessian.AbsHessian != spec.AbsHessian {
+		if hessian != nil && (hessian.AbsHessian != spec.AbsHessian || hessian.HessianBlock != spec.HessianBlock) {
 			return fmt.Errorf("%w: %s and %s want the Hessian's diagonal in different forms", ErrGroups, hessian.Name, spec.Name)
 		}
 		hessian = spec
@@ -158,6 +160,18 @@ func (r *groups[T]) name() string {
 		}
 	}
 	return strings.Join(names, "+") + " in groups"
+}
+
+// idle returns the first reason why the rule of a group has no effect of its own; see [Spec.Idle].
+func (r *groups[T]) idle(tensors []layout.Tensor) string {
+	for i := range r.parts {
+		if idle := r.parts[i].spec.Idle; idle != nil {
+			if reason := idle(tensors); reason != "" {
+				return reason
+			}
+		}
+	}
+	return ""
 }
 
 // needs are the roles that any rule needs.

@@ -1,6 +1,8 @@
 package optim
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"tributary/layout"
@@ -37,11 +39,25 @@ func newMuLO[T Float](v Values) (Rule[T], error) {
 	patterns, scale := strings.Split(v.String("hidden"), ","), v.Float("scale")
 	r.scale = func(t *layout.Tensor) float64 {
 		for _, p := range patterns {
-			if p != "" && len(t.Shape) > 1 && Match(strings.TrimSpace(p), t.Name) {
+			if isHidden(p, t) {
 				return scale / float64(t.RowLen())
 			}
 		}
 		return 1
 	}
+	r.spec.Idle = func(tensors []layout.Tensor) string {
+		for _, p := range patterns {
+			isBlank := strings.TrimSpace(p) == "" && len(patterns) > 1
+			if !isBlank && !slices.ContainsFunc(tensors, func(t layout.Tensor) bool { return isHidden(p, &t) }) {
+				return fmt.Sprintf("mu_lo: hidden=%q matches no matrix of the model, so it scales no step: name the hidden matrices, such as fc2.weight", strings.TrimSpace(p))
+			}
+		}
+		return ""
+	}
 	return r, nil
+}
+
+// isHidden reports whether t is a matrix that the pattern names.
+func isHidden(pattern string, t *layout.Tensor) bool {
+	return pattern != "" && len(t.Shape) > 1 && Match(strings.TrimSpace(pattern), t.Name)
 }

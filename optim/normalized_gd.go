@@ -10,15 +10,15 @@ func init() {
 	Register(Def{
 		Name:  "normalized_gd",
 		Doc:   "gradient descent with a step of bounded length: normalised or clipped by the norm over the model",
-		Paper: "Cutkosky and Mehta, ICML 2020, arXiv:2002.03305; Zhang et al., ICLR 2020, arXiv:1905.11881",
+		Paper: "Cutkosky and Mehta, ICML 2020, arXiv:2002.03305; Zhang et al., ICLR 2020, arXiv:1905.11881; Chen et al., ICML 2023, arXiv:2303.02854",
 		Formula: `With d = g, or with momentum μ the average m, and the norm taken over the whole model it does
 
     m ← μ·m + (1−μ)·g              (at the first update m ← g)
-    w ← w − lr·d/‖d‖               (normalised)
+    w ← w − lr·d/‖d‖^power         (normalised; β-GD if power is below 1)
     w ← w − min(lr, lr·clip/‖d‖)·d (clip above 0)
     w ← w − lr/(γ + ‖d‖)·d         (gamma above 0)`,
 		Differs: []string{
-			"The norm is that of the whole model; a step without clip and gamma has the length lr.",
+			"The norm is that of the whole model; a step without clip and gamma has the length lr·‖d‖^(1−power).",
 			"With a momentum, the average starts at the first gradient, and it is its norm that counts.",
 			"Clip is a norm of the gradient, up to which the step is plain gradient descent.",
 			"A gradient of 0 moves nothing. There is no weight decay, which the bound would not hold for.",
@@ -28,6 +28,7 @@ func init() {
 			number("momentum", 0, 0, Below1, "decay rate of an average of gradients, whose norm then counts; 0 means none"),
 			number("clip", 0, 0, inf, "norm up to which the step is lr times the gradient; 0 means to normalise always"),
 			number("gamma", 0, 0, inf, "added to the norm that the gradient is divided by; excludes clip"),
+			number("power", 1, 0, 1, "power of the norm that the gradient is divided by; below 1 it excludes clip and gamma"),
 		},
 		New32: newNormalizedGD[float32],
 		New64: newNormalizedGD[float64],
@@ -46,14 +47,17 @@ func init() {
 // 1, arXiv:2002.03305; Zhang, He, Sra and Jadbabaie, "Why Gradient Clipping
 // Accelerates Training", ICLR 2020, equations 3 to 6, arXiv:1905.11881.
 type normalizedGD[T Float] struct {
-	momentum, clip, gamma float64
-	spec                  Spec
+	momentum, clip, gamma, power float64
+	spec                         Spec
 }
 
 func newNormalizedGD[T Float](v Values) (Rule[T], error) {
-	r := &normalizedGD[T]{momentum: v.Float("momentum"), clip: v.Float("clip"), gamma: v.Float("gamma")}
+	r := &normalizedGD[T]{momentum: v.Float("momentum"), clip: v.Float("clip"), gamma: v.Float("gamma"), power: v.Float("power")}
 	if r.clip != 0 && r.gamma != 0 {
 		return nil, &HyperError{"normalized_gd", "gamma", "normalized_gd: clip and gamma are two ways to bound the step: one of them must be 0"}
+	}
+	if r.power != 1 && (r.clip != 0 || r.gamma != 0) {
+		return nil, &HyperError{"normalized_gd", "power", "normalized_gd: power, clip and gamma are three ways to bound the step: leave power at 1, or clip and gamma at 0"}
 	}
 	var slots []Slot
 	if r.momentum != 0 {
@@ -80,6 +84,8 @@ func (r *normalizedGD[T]) Prepare(pass int, k *Step) {
 			step = k.LR
 		case r.clip != 0:
 			step = float64(k.LR * (r.clip / norm))
+		case r.power != 1:
+			step = perNorm(k.LR, Pow(norm, r.power))
 		default:
 			step = perNorm(k.LR, r.gamma+norm)
 		}

@@ -57,7 +57,7 @@ func TestOfDelta(t *testing.T) {
 			t.Errorf("%s: a round in which nobody counted changed the parameters", name)
 		}
 	}
-	if want := []string{"adahessian", "dot", "extragradient", "oasis", "runge_kutta", "sam", "sophia_g", "spider"}; !slices.Equal(refused, want) {
+	if want := []string{"adahessian", "dot", "extragradient", "oasis", "runge_kutta", "sam", "sania_hutchinson", "sophia_g", "spider"}; !slices.Equal(refused, want) {
 		t.Errorf("refused %v, want %v", refused, want)
 	}
 }

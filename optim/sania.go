@@ -31,10 +31,21 @@ type sania[T Float] struct {
 	adaGrad, isSqrt bool
 }
 
+// saniaRate is the learning rate of the rules of SANIA, which need none.
+var saniaRate = Hyper{Name: "lr", Default: 1.0, Max: inf, Doc: "no effect but through its schedule, which scales the step relative to lr"}
+
+// saniaSpec describes a rule of SANIA whose preconditioner is in the given slot.
+func saniaSpec(name string, slot Slot) Spec {
+	spec := elementWise(name, slot)
+	spec.NeedsLoss = true
+	spec.Phases[0].Passes = []Pass{{Reduce: []Reduction{{Name: "norm", Op: Sum, Over: Model}}}, {}}
+	return spec
+}
+
 // saniaHypers are the hyper-parameters of both rules.
 func saniaHypers(more ...Hyper) []Hyper {
 	return append([]Hyper{
-		{Name: "lr", Default: 1.0, Max: inf, Doc: "no effect but through its schedule, which scales the step relative to lr"},
+		saniaRate,
 		// The floor must not vanish in float32: a zero gradient would be divided by it.
 		number("eps", 0.1, 1e-30, inf, "floor of the preconditioner"),
 		flag("is_sqrt", false, "precondition by the root"),
@@ -42,10 +53,7 @@ func saniaHypers(more ...Hyper) []Hyper {
 }
 
 func newSANIA[T Float](name string, v Values) *sania[T] {
-	spec := elementWise(name, Slot{Name: "s"})
-	spec.NeedsLoss = true
-	spec.Phases[0].Passes = []Pass{{Reduce: []Reduction{{Name: "norm", Op: Sum, Over: Model}}}, {}}
-	return &sania[T]{spec: spec, lr: v.Float("lr"), floor: v.Float("eps"), isSqrt: v.Bool("is_sqrt")}
+	return &sania[T]{spec: saniaSpec(name, Slot{Name: "s"}), lr: v.Float("lr"), floor: v.Float("eps"), isSqrt: v.Bool("is_sqrt")}
 }
 
 // Spec returns the description of the update rule.

@@ -10,7 +10,7 @@ func init() {
 	Register(Def{
 		Name:  "spider",
 		Doc:   "variance reduction by differences of gradients between full ones",
-		Paper: "Fang et al., NeurIPS 2018, arXiv:1807.01695; Wang et al., NeurIPS 2019, arXiv:1810.10690",
+		Paper: "Fang et al., NeurIPS 2018, arXiv:1807.01695; Wang et al., NeurIPS 2019, arXiv:1810.10690; Chen et al., ICML 2023, arXiv:2303.02854",
 		Formula: `With q the period it does, for every element,
 
     v ← full gradient at w               when t−1 is a multiple of q

@@ -187,7 +187,11 @@ var twinRules = map[string]twinRule{
 		c1, c2 := x.adam2(s, i, g)
 		m, v := x.m[i], x.v[i]
 		d1, d2 := 1+v/(v+eps)*math.Pow(b2, x.t), 1+m*m/(m*m+eps)*math.Pow(b1, x.t)
-		x.w[i] -= s.lr * (m/c1*d1 + g/c1*d1) / (math.Sqrt(v/c2*d2) + eps)
+		lr := s.lr
+		if s.Bool("growing") {
+			lr *= math.Log(math.Sqrt(2 * (x.t + 1)))
+		}
+		x.w[i] -= lr * (m/c1*d1 + g/c1*d1) / (math.Sqrt(v/c2*d2) + eps)
 	}},
 	"lion": {element: func(x *twin, s *twinStep, i int, g float64) {
 		b1, b2 := s.Pair("betas")

@@ -46,13 +46,27 @@ func AbsHessian(tensors []layout.Tensor, hz, dst []float32) {
 		if len(t.Shape) != 4 {
 			continue
 		}
-		area := t.Shape[2] * t.Shape[3]
-		for lo := t.Offset; lo < t.Offset+t.Len; lo += area {
-			kernel, sum := dst[lo:lo+area], 0.0
-			for _, v := range kernel {
-				sum += float64(v)
-			}
-			fill(kernel, float32(sum/float64(area)))
+		averageRuns(dst[t.Offset:t.Offset+t.Len], t.Shape[2]*t.Shape[3])
+	}
+}
+
+// AverageBlocks replaces each element of a matrix in estimate, the result of [AbsHessian], by the mean of its run of
+// block elements. A shorter last run has its own mean. Other tensors stay as they are, and so do all if block is below 2.
+func AverageBlocks(tensors []layout.Tensor, block int, estimate []float32) {
+	for i := range tensors {
+		if t := &tensors[i]; len(t.Shape) == 2 && block > 1 {
+			averageRuns(estimate[t.Offset:t.Offset+t.Len], block)
 		}
+	}
+}
+
+// averageRuns replaces each run of n elements by its mean.
+func averageRuns(x []float32, n int) {
+	for lo := 0; lo < len(x); lo += n {
+		run, sum := x[lo:min(lo+n, len(x))], 0.0
+		for _, v := range run {
+			sum += float64(v)
+		}
+		fill(run, float32(sum/float64(len(run))))
 	}
 }

@@ -117,3 +117,18 @@ func TestAbsHessian(t *testing.T) {
 		t.Errorf("%v allocations", got)
 	}
 }
+
+func TestAverageBlocks(t *testing.T) {
+	l, err := layout.New([]layout.Tensor{{Name: "matrix", Shape: []int{2, 2}}, {Name: "vector", Shape: []int{2}}}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for block, want := range map[int][]float32{0: {1, 3, 2, 6, 1, 5}, 1: {1, 3, 2, 6, 1, 5}, 2: {2, 2, 4, 4, 1, 5}, 3: {2, 2, 2, 6, 1, 5}} {
+		got := []float32{1, -3, 2, 6, 1, -5}
+		AbsHessian(l.Tensors, got, got)
+		AverageBlocks(l.Tensors, block, got)
+		if !slices.Equal(got, want) {
+			t.Errorf("block %d gives %v, want %v", block, got, want)
+		}
+	}
+}

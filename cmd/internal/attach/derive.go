@@ -187,6 +187,7 @@ func (d *derivation) hessianDiagonal() {
 	d.vectors[optim.HessDiag] = out
 	if p.Rule.AbsHessian {
 		train.AbsHessian(p.Layout.Tensors, out, out)
+		train.AverageBlocks(p.Layout.Tensors, p.Rule.HessianBlock, out)
 		return
 	}
 	for i := range out {

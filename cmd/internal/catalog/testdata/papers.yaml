@@ -9,7 +9,7 @@
   input: PyTorch, data file
   full: [adadelta, adafactor, adagrad, adahessian, adam, adam_lazy, adamax, adamp, adamw, adamw_paper, ag_nonconvex, amsgrad, c_adamw, c_lion, delayed_nesterov,
     dot, dsgd, exadam, exp_gradient, extragradient, fedadagrad, fedadam, feddyn, fedyogi, ftrl, gravity, lamb, lamb_clip, lion, mime_lite, moe_bias, momo,
-    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, o2nc, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, scaffold,
+    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, o2nc, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, sania_hutchinson, scaffold,
     schedule_free_adamw, schedule_free_sgd, sgd, sgdp, sgdw, sophia_g, swats, torch_adafactor, yogi]
   simplified:
     aog: the formula is recalled
