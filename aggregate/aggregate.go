@@ -11,6 +11,8 @@
 package aggregate
 
 import (
+	"slices"
+
 	"tributary/internal/rng"
 	"tributary/internal/vec"
 	"tributary/layout"
@@ -116,6 +118,9 @@ type Spec struct {
 	// Once is true if the weights need operations other than sums, products and quotients. One shard then solves them
 	// for all shards, even if the rule has no passes or state.
 	Once bool
+	// NeedsLoss is true if the rule reads the losses of the contributions, and NeedsNamedLoss if it reads those of the
+	// ranks in Named.
+	NeedsLoss, NeedsNamedLoss bool
 	// Combines is true if the rule combines contributions coordinate by coordinate and not as a weighted sum.
 	Combines bool
 	// Values is true if such a rule also suits buffer values, such as the running means of a normalization layer. The
@@ -129,6 +134,14 @@ type Spec struct {
 // Streams reports whether every shard can apply the rule independently, chunk by chunk. This holds if the weights
 // follow exactly from the metadata that every chunk of a contribution carries.
 func (s *Spec) Streams() bool { return len(s.Passes) == 0 && s.State == 0 && !s.Once }
+
+// ReadsLoss reports whether the rule reads the loss of the given rank.
+func (s *Spec) ReadsLoss(rank int) bool {
+	if slices.ContainsFunc(s.Named, func(n Named) bool { return n.Rank == rank }) {
+		return s.NeedsNamedLoss
+	}
+	return s.NeedsLoss
+}
 
 // Early reports whether contributions can be added in arrival order, each scaled by [Factor]. This requires fixed-point
 // sums and weights that do not depend on other contributions.

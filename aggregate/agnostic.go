@@ -21,7 +21,7 @@ func init() {
 			{Name: "step_size", Default: 0.1, Max: math.Inf(1), Doc: "of the ascent"},
 		},
 		New: func(v Values) (Solver, error) {
-			return &solver{Spec{Name: "agnostic", State: v.Ranks, Fold: FoldByMeta}, func(k *Step) { agnostic(k, v.Float("step_size")) }}, nil
+			return &solver{Spec{Name: "agnostic", NeedsLoss: true, State: v.Ranks, Fold: FoldByMeta}, func(k *Step) { agnostic(k, v.Float("step_size")) }}, nil
 		},
 	})
 }

@@ -19,7 +19,7 @@ func init() {
 		Hypers: []optim.Hyper{{Name: "alpha", Default: 50.0, Min: 0, Max: 1e15, Doc: "how much the better ones weigh"}},
 		New: func(v Values) (Solver, error) {
 			alpha := v.Float("alpha")
-			return &solver{Spec{Name: "consensus", Once: true}, func(k *Step) {
+			return &solver{Spec{Name: "consensus", NeedsLoss: true, Once: true}, func(k *Step) {
 				x := make([]float64, k.M)
 				for i := range x {
 					if x[i] = float64(-alpha * k.Rows[i].Loss); math.IsNaN(x[i]) {

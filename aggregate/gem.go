@@ -21,11 +21,12 @@ func init() {
 			{Name: "memory", Default: optim.List{0}, Max: 1e9, Doc: "ranks that take gradients of earlier tasks"},
 			{Name: "strength", Default: 0.0, Max: math.Inf(1), Doc: "added to the weight of each memory (γ)"},
 			{Name: "reg_eps", Default: 1e-4, Min: 1e-9, Max: 1, Doc: "ridge on the Gram matrix of trace 1"},
+			replayShare,
 		},
 		New: func(v Values) (Solver, error) {
 			named, err := memories(v)
 			return &solver{Spec{Name: "gem", By: v.By, Passes: []Pass{{Sums: Dots}}, Named: named}, func(k *Step) {
-				gem(k, v.Float("strength"), v.Float("reg_eps"))
+				gem(k, v.Float("replay"), v.Float("strength"), v.Float("reg_eps"))
 			}}, err
 		},
 	})
@@ -36,18 +37,20 @@ func init() {
 		Formula: aboutGem.formula,
 		Notes:   aboutGem.notes,
 		By:      ByExamples,
-		Hypers:  []optim.Hyper{{Name: "memory", Default: 0.0, Max: 1e9, Doc: "the rank that takes gradients of earlier tasks"}},
+		Hypers:  []optim.Hyper{{Name: "memory", Default: 0.0, Max: 1e9, Doc: "the rank that takes gradients of earlier tasks"}, replayShare},
 		New: func(v Values) (Solver, error) {
 			memory, err := v.rank("a_gem", "memory")
 			return &solver{Spec{Name: "a_gem", By: v.By, Passes: []Pass{{Sums: Dots}}, Named: []Named{memory}}, func(k *Step) {
-				g := withMean(k)
+				g := withMean(k, v.Float("replay"))
 				if along := g[0][1]; along < 0 && !k.Idle {
-					k.Weights[k.M] = -along / g[1][1]
+					k.Weights[k.M] += -along / g[1][1]
 				}
 			}}, err
 		},
 	})
 }
+
+var replayShare = optim.Hyper{Name: "replay", Default: 0.0, Max: optim.Below1, Doc: "share of the memories in the gradient that is projected; 1 − 1/t during task number t"}
 
 func memories(v Values) (named []Named, err error) {
 	ranks := v.List("memory")
@@ -63,10 +66,18 @@ func memories(v Values) (named []Named, err error) {
 	return named, nil
 }
 
-// withMean makes the weights those of the mean and returns the Gram matrix of the
-// mean, first, and the named rows.
-func withMean(k *Step) solve.Matrix {
+// withMean makes the weights those of the mean, in which the named rows together have the share replay. It returns the
+// Gram matrix of that mean, first, and the named rows.
+func withMean(k *Step, replay float64) solve.Matrix {
 	k.average()
+	if replay > 0 && !k.Idle {
+		for i := range k.M {
+			k.Weights[i] = float64(k.Weights[i] * (1 - replay))
+		}
+		for i := k.M; i < len(k.Rows); i++ {
+			k.Weights[i] = replay / float64(len(k.Rows)-k.M)
+		}
+	}
 	all := Triangle(k.Sums[0]).matrix(len(k.Rows))
 	mean := make([]float64, len(k.Rows)) // products with the mean
 	for i := range mean {
@@ -85,21 +96,21 @@ func withMean(k *Step) solve.Matrix {
 // gem solves for the weights v ≥ 0 of the memories that make ‖g + Σ vₖ·mₖ‖ least:
 // the projection of g to the vectors that harm no memory. Holding the weight of g
 // itself at 1 or more holds it at 1.
-func gem(k *Step, strength, ridge float64) {
-	g := ridged(withMean(k), 0, ridge)
+func gem(k *Step, replay, strength, ridge float64) {
+	g := ridged(withMean(k, replay), 0, ridge)
 	if k.Idle {
 		return
 	}
 	u := make([]float64, len(g))
 	u[0] = 1
 	for i, w := range solve.NewBounds(g).Minimum(u)[1:] {
-		k.Weights[k.M+i] = w + strength
+		k.Weights[k.M+i] += w + strength
 	}
 }
 
 // aboutGem documents the rules gem and a_gem.
 var aboutGem = about{
-	"The mean g of the ranks that contribute is projected so that it harms no *memory* rank: g + Σ vₖ·mₖ, v = argmin ‖g + Σ vₖ·mₖ‖² with v ≥ 0, plus strength on each v (the same paper). a_gem has one memory m and a closed form: g − min(0, g·m)/(m·m)·m (Chaudhry et al., arXiv:1812.00420, equation 11).",
+	"The mean g of the ranks that contribute is projected so that it harms no *memory* rank: g + Σ vₖ·mₖ, v = argmin ‖g + Σ vₖ·mₖ‖² with v ≥ 0, plus strength on each v (the same paper). a_gem has one memory m and a closed form: g − min(0, g·m)/(m·m)·m (Chaudhry et al., arXiv:1812.00420, equation 11). With replay, (1 − replay)·g + replay·(the mean of the memories) is projected in place of g (Two Complementary Perspectives to Continual Learning; TimmHess/TwoComplementaryPerspectivesCL).",
 	[]string{
 		"Assumes that the ranks named in memory take gradients on examples of earlier tasks. They are no contributions.",
 		"By examples g is the mean by mass.",

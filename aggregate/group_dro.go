@@ -73,7 +73,7 @@ func newGroupDRO(v Values) (*groupDRO, error) {
 	if len(r.sizes) != count {
 		return nil, &optim.HyperError{Rule: "group_dro", Name: "sizes", Text: fmt.Sprintf("group_dro: sizes has %d numbers, there are %d groups", len(r.sizes), count)}
 	}
-	r.spec = Spec{Name: "group_dro", By: v.By, State: count, Once: true}
+	r.spec = Spec{Name: "group_dro", NeedsLoss: true, By: v.By, State: count, Once: true}
 	if v.String("mode") == "greedy" {
 		r.spec.State = 2 * count
 	}

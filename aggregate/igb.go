@@ -13,7 +13,7 @@ func init() {
 		Notes: []string{
 			"Assumes losses above 0. Others get no weight, and those below 10⁻⁶ the weight of 10⁻⁶.",
 			"Not against a loss that cannot fall, which gains weight for ever.",
-			"Differs: Counts steps where the paper has epochs. Its second version, which learns weights by reinforcement, is not built.",
+			"Differs: Counts steps where the paper has epochs. Its second version, which learns the weights by reinforcement, is the script examples/pytorch/igb.py.",
 		},
 		Hypers: []optim.Hyper{
 			{Name: "base_from", Default: 1.0, Min: 1, Max: 1e15, Doc: "the step from which on base losses are taken"},
@@ -21,7 +21,7 @@ func init() {
 		},
 		New: func(v Values) (Solver, error) {
 			from, steps := v.Float("base_from"), v.Float("base_steps")
-			return &solver{Spec{Name: "igb", State: 2 * v.Ranks, Once: true}, func(k *Step) { igb(k, from, steps) }}, nil
+			return &solver{Spec{Name: "igb", NeedsLoss: true, State: 2 * v.Ranks, Once: true}, func(k *Step) { igb(k, from, steps) }}, nil
 		},
 	})
 }

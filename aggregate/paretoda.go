@@ -25,7 +25,7 @@ func init() {
 		},
 		New: func(v Values) (Solver, error) {
 			validation, err := v.rank("paretoda", "validation")
-			return &solver{Spec{Name: "paretoda", Passes: []Pass{{Sums: Dots}}, Named: []Named{validation}}, func(k *Step) {
+			return &solver{Spec{Name: "paretoda", NeedsNamedLoss: true, Passes: []Pass{{Sums: Dots}}, Named: []Named{validation}}, func(k *Step) {
 				g, a := k.gram(), make([]float64, k.M)
 				for i := range a {
 					a[i] = Triangle(k.Sums[0]).At(k.M, i)

@@ -37,7 +37,7 @@ type prospect[T optim.Float] struct {
 }
 
 func newProspect[T optim.Float](v Values) (Rule[T], error) {
-	return &prospect[T]{v: v, spec: Spec{Name: "prospect", State: 3 * v.Ranks, Combines: true,
+	return &prospect[T]{v: v, spec: Spec{Name: "prospect", NeedsLoss: true, State: 3 * v.Ranks, Combines: true,
 		Slots: []Slot{{Name: "gradient", ByRank: true}, {Name: "sum"}}, Coef: func(rows int) int { return rows + 1 }}}, nil
 }
 

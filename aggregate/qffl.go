@@ -23,7 +23,7 @@ func init() {
 		},
 		FromClients: func(lr, _, _ float64) map[string]any { return map[string]any{"lr": lr} },
 		New: func(v Values) (Solver, error) {
-			return &solver{Spec{Name: "qffl", Passes: []Pass{{Sums: Norms}}, Fold: FoldByNorm}, func(k *Step) {
+			return &solver{Spec{Name: "qffl", NeedsLoss: true, Passes: []Pass{{Sums: Norms}}, Fold: FoldByNorm}, func(k *Step) {
 				qFair(k, v.Float("q"), 1/v.Float("lr"), v.String("vectors") == "deltas")
 			}}, nil
 		},

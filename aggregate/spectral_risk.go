@@ -31,7 +31,7 @@ func init() {
 		},
 		Hypers: spectral,
 		New: func(v Values) (Solver, error) {
-			return &solver{Spec{Name: "spectral_risk", Once: true}, func(k *Step) {
+			return &solver{Spec{Name: "spectral_risk", NeedsLoss: true, Once: true}, func(k *Step) {
 				losses := make([]float64, k.M)
 				for i := range losses {
 					losses[i] = k.Rows[i].Loss
