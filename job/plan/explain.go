@@ -307,10 +307,8 @@ func (p *Pipeline) pushed() string {
 		}
 		lines = append(lines, "by step, among "+strings.Join(names, ", "))
 	}
-	if text := spec.Warning(p.Layout); text != "" {
-		lines = append(lines, text)
-	}
-	if spec.NeedsLoss {
+	lines = append(lines, p.RuleWarnings()...)
+	if agg := p.Agg.Spec(); spec.NeedsLoss || agg.NeedsLoss || agg.NeedsNamedLoss {
 		lines = append(lines, "the loss of the batch, which the rule uses")
 	}
 	if spec.Eval != "" {

@@ -239,7 +239,7 @@ func (u *Runner) announce() {
 		}
 		u.show.Printf("%d parameters in %d shards%s; %d parameter servers, %d workers for %d ranks, %s", u.pipe.Layout.P, u.pipe.Shards, backups, len(u.servers()), s.Workers, u.pipe.Ranks, how)
 	}
-	if text := u.pipe.Rule.Spec().Warning(u.pipe.Layout); text != "" {
+	for _, text := range u.pipe.RuleWarnings() {
 		u.show.Printf("warning: %s", text)
 	}
 	for _, text := range append(u.task.Warnings(), jobfile.SearchWarnings(s)...) {
