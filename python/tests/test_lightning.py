@@ -130,6 +130,14 @@ class Lightning(Launch):
 
         self.assert_close(fit(Fused(), "external"), fit(Fused(), "servers"))
 
+    def test_the_job_gets_the_loss_under_a_scaler(self):
+        plugin = lit.pl.plugins.MixedPrecision("16-mixed", "cpu", torch.amp.GradScaler("cpu", init_scale=64.0))
+        trainer = lit.trainer(self.dir / "scaled", max_epochs=1, gradient_clip_val=None, plugins=[plugin])
+        with mock.patch.object(tributary.Session, "push", autospec=True, side_effect=tributary.Session.push) as push:
+            tributary.lightning.adopt(trainer, "scaled", ranks=2).fit(lit.Module())
+        losses = [call.kwargs["loss"] for call in push.call_args_list if not call.kwargs["null"]]
+        self.assertTrue(losses and all(loss and loss < 20 for loss in losses), losses)
+
     @long
     def test_state_after_a_rollback_and_after_its_loss(self):
         def until(step):

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional
 import numpy as np
 
 from ..errors import Invalid
+from .probing import probing
 from .trees import flatten
 
 if TYPE_CHECKING:
@@ -51,7 +52,8 @@ def derive(session: "Session", rank: int, functions: Mapping[str, Optional[Calla
             arguments.append(session._views(0, writable=False))
         elif what == "hess_grad":
             arguments.append(np.random.default_rng(query.get("seed", 0)))
-        result = function(*arguments)
+        with probing(session._probes and session._phase == 0):
+            result = function(*arguments)
         out = session._views(query["out"])
         if isinstance(result, tuple) and not (isinstance(out, tuple) and flatten(result).keys() == flatten(out).keys()):
             losses.append(float(result[0]))

@@ -12,6 +12,7 @@ import numpy as np
 import torch
 
 from .._base.collectives import lend
+from .._base.probing import probing
 from ..errors import Invalid
 from ..model import real
 from ..seeds import states_of
@@ -56,7 +57,8 @@ class FullPass:
     def __init__(self, weights: Sequence[float]) -> None:
         self._weights = weights
         self.batches = 0
-        self.loss = 0.0
+        self.loss: Optional[torch.Tensor] = None  # stays None if the closure returns no loss
+        self._total = 0.0
         self.gradients: list[Optional[torch.Tensor]] = []
 
     @property
@@ -68,7 +70,9 @@ class FullPass:
         """Adds the next batch."""
         weight = self._weights[self.batches]
         self.batches += 1
-        self.loss += weight * float(0.0 if loss is None else loss)
+        if loss is not None:
+            self._total += weight * float(loss)
+            self.loss = torch.tensor(self._total)
         self.gradients = self.gradients or [None] * len(gradients)
         for i, (total, g) in enumerate(zip(self.gradients, gradients)):
             if g is not None:
@@ -196,6 +200,7 @@ class Closure:
         keeper = _KeepGraph()
         with contextlib.ExitStack() as stack:
             stack.enter_context(torch.enable_grad())
+            stack.enter_context(probing(self._member.probes and self._member.due.phase == 0))
             if "hvp" in needs:
                 stack.enter_context(_differentiable_attention())
             if "hess_grad" in needs:
@@ -285,4 +290,4 @@ class Closure:
                 f"the rule {self._member.rule} needs the gradient over all examples of a rank: call step() after each "
                 "batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
             )
-        return torch.tensor(full.loss), full.gradients
+        return full.loss, full.gradients

@@ -8,6 +8,7 @@ import torch
 from torch.autograd.function import once_differentiable
 
 from .._base.arguments import plain
+from .._base.probing import is_probing
 from ..errors import Invalid
 from .loss_process import Matrices, ask
 
@@ -97,6 +98,8 @@ class Loss(torch.nn.Module):
         batch = self._batch(args, columns)
         if self._random and "seed" not in batch:
             batch["seed"] = torch.randint(2**53, ())
+        if "probe" in self._accepted and "probe" not in batch and is_probing():
+            batch["probe"] = torch.tensor(True)
         variables = {k: x for k, x in batch.items() if x.requires_grad and torch.is_grad_enabled()}
         call = _Call(self._settings, _matrices(batch), list(variables))
         value, *rest = ask("evaluate", call.settings, call.columns, call.by)[1]
