@@ -6,7 +6,7 @@
 
 The job has one rank for each task. Every rank computes all losses of the step's batch, so all controllers see the same
 values, and `store=` keeps the controller through restarts. A rank pushes the gradient of its own term, w·ln(loss).
-The formulas follow YanqiDai/IGB4MTL. The tasks, the lengths and the density of the unsquashed action are ours.
+The formulas follow YanqiDai/IGB4MTL. The tasks and the lengths are ours.
 """
 
 import argparse
@@ -102,12 +102,14 @@ class Controller(nn.Module):
         return weights
 
     def act(self, losses: torch.Tensor, rng: torch.Generator) -> tuple[torch.Tensor, torch.Tensor]:
-        """Draws weights, and returns them with the log density of the Gaussian draw."""
+        """Draws weights, and returns them with their log density, which the authors correct as for tanh."""
         mean, log_deviation = self.actor(losses).chunk(2, -1)
         log_deviation = log_deviation.clamp(-20, 2)
         noise = torch.randn(mean.shape, generator=rng)
-        log_density = (-noise.square() / 2 - log_deviation - math.log(2 * math.pi) / 2).sum(-1, keepdim=True)
-        return task_weights(mean + log_deviation.exp() * noise), log_density
+        action = mean + log_deviation.exp() * noise
+        gaussian = -noise.square() / 2 - log_deviation - math.log(2 * math.pi) / 2
+        log_slope = 2 * (math.log(2) - action - nn.functional.softplus(-2 * action))
+        return task_weights(action), (gaussian - log_slope).sum(-1, keepdim=True)
 
     def learn(self, transitions: torch.Tensor, rng: torch.Generator) -> None:
         losses, weights, gains, later = transitions.split([TASKS, TASKS, 1, TASKS], -1)
