@@ -76,7 +76,7 @@ class MissingLoss(OnCluster):
 
     def test_diloco(self):
         for gives_loss in (False, True):
-            for options in ({"rule": "momo"}, {"fragments": 1, "settings": {"aggregate": {"rule": "spectral_risk"}}}):
+            for options in ({"rule": "momo"}, {"fragments": 1, "ranks": 1, "settings": {"aggregate": {"rule": "spectral_risk"}}}):
                 model = torch.nn.Linear(2, 1)
                 inner = torch.optim.SGD(model.parameters(), lr=0.01)
                 with warnings_of_missing_loss() as lines:
