@@ -31,7 +31,6 @@ class Switch(Testbed):
         for machine in range(count):
             self.holders.append(self._create_namespaces())
             self._connect(machine)
-            self.callback(self._shell, [], f"ip link del port{machine}")
         self.env.update(GLOO_SOCKET_IFNAME="eth0")
 
     def _shell(self, prefix: list[str], *lines: str) -> None:
@@ -45,6 +44,7 @@ class Switch(Testbed):
     def _connect(self, machine: int) -> None:
         peer = f"name eth0 address 02:00:00:00:00:{machine + 1:02x} netns {self.holders[machine]}"
         self._shell([], f"ip link add port{machine} up master switch type veth peer {peer}")
+        self.callback(self._remove_port, machine)
         self._shell(
             self.on(machine),
             f"hostname m{machine}",
@@ -57,6 +57,9 @@ class Switch(Testbed):
             shape = f"root tbf rate {self.mbit}mbit burst 128kb latency 20ms"
             self._shell([], f"tc qdisc add dev port{machine} {shape}")
             self._shell(self.on(machine), "ip link set eth0 gso_max_size 16000", f"tc qdisc add dev eth0 {shape}")
+
+    def _remove_port(self, machine: int) -> None:
+        self._shell([], f"if ip link show port{machine} >/dev/null 2>&1; then ip link del port{machine}; fi")
 
     def on(self, machine: int) -> list[str]:
         """Returns the prefix of commands on a machine."""
@@ -76,7 +79,7 @@ class Switch(Testbed):
 
         The old one still has the sockets of killed processes, and would send the heartbeats that they have buffered.
         """
-        self._shell([], f"ip link del port{machine}")
+        self._remove_port(machine)
         kill_tree(self.holders[machine])
         self.holders[machine] = self._create_namespaces()
         self._connect(machine)

@@ -210,8 +210,15 @@ class Machines(Launch):
         self.wait_for(what, holds, every=0.5)
 
     def wait_for_shards(self, i, places):
+        """A move that the launchers have begun waits for the step at the gate, so an operator's command hastens it."""
         want = {f"ps-{place + 1}" for place in places}
-        self.wait_for_status(i, f"shards on {want}", lambda s: {x["node"] for x in s["shards"] or ()} == want)
+
+        def placed(status):
+            if status.get("moving") == "a further server takes shards":
+                self.command(i, "rebalance", "fit")
+            return {x["node"] for x in status["shards"] or ()} == want
+
+        self.wait_for_status(i, f"shards on {want}", placed)
 
     def wait_for_health(self):
         """Waits until all machines have shards, and the run could survive the next loss."""
