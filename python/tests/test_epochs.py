@@ -4,7 +4,9 @@ import contextlib
 import logging
 import multiprocessing
 import os
+import tempfile
 import threading
+import types
 import unittest
 from unittest import mock
 
@@ -13,6 +15,8 @@ from torch.optim import lr_scheduler
 
 import tributary
 from cluster import Cluster
+from tributary._loop.due import Due
+from tributary._loop.epoch_ends import EpochEnds
 
 torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds, which forked processes would repeat
@@ -176,6 +180,16 @@ class Epochs(Jobs):
         self.assert_warned([line for line in lines if line.startswith("job")], "takes the lead after epoch 1",
                            "leads from step 6 on, without the variables")
         self.assertEqual(validated, [(0, 3), (1, 6), (2, 9)])
+
+    def test_a_launch_names_the_lost_variables_of_a_leader_once(self):
+        with tempfile.TemporaryDirectory() as folder, mock.patch.dict(os.environ, TRIBUTARY_RUN_FOLDER=folder):
+            said = []
+            for job in "first", "second":
+                member = types.SimpleNamespace(job=job, leads=False, warn=lambda *words: said.append(words))
+                ends = EpochEnds(types.SimpleNamespace(member=member, due=Due(step=3)))
+                for member.leads in False, True:
+                    ends.note_lead(None)
+        self.assertEqual(len(said), 1, said)
 
     def test_only_a_continued_launch_repeats_the_end_of_an_epoch(self):
         """Each process leaves after one epoch's end."""

@@ -162,6 +162,48 @@ class Lightning(Launch):
                 trainer = self.fit(lit.Module(at=crash_at(crash)), "moving", max_epochs=3, default_root_dir=".")
                 self.assertEqual(torch.load(trainer.checkpoint_callback.best_model_path, weights_only=False)["global_step"], 8)
 
+    def test_a_new_leader_keeps_the_last_ones_log(self):
+        for job, version, new in ("numbered", 3, "version_4"), ("titled", "run", "run_1"):
+            def logger():
+                return lit.pl.loggers.CSVLogger(self.dir, job, version, flush_logs_every_n_steps=1)
+
+            for crash in 6, None:
+                with logged(), contextlib.suppress(MemoryError):
+                    self.fit(lit.Module(at=crash_at(crash)), job, max_epochs=2, logger=logger())
+            rows = {file.parent.name: len(file.read_text().splitlines()) - 1 for file in (self.dir / job).glob("*/metrics.csv")}
+            self.assertEqual(rows, {os.path.basename(logger().log_dir): 1, new: 1})
+
+    def test_a_process_that_takes_the_lead_keeps_that_log_too(self):
+        """It has chosen its version before the first leader wrote there."""
+        import lightning_fabric
+
+        def fabric_leads(logger):
+            model = torch.nn.Linear(1, 1)
+            for _ in range(2):
+                opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), "fabric", steps=3, ranks=1)
+                tributary.lead(opt, lightning_fabric.Fabric(accelerator="cpu", loggers=logger if opt.version else None), self.dir)
+                model(torch.ones(1)).backward()
+                opt.step()
+                opt.close()
+            logger.log_metrics({"loss": 1}, 0)
+            logger.save()
+
+        def trainer_leads(logger):
+            with contextlib.suppress(MemoryError):
+                self.fit(lit.Module(at=crash_at(2)), "waiting", max_epochs=1, logger=False)
+            with mock.patch("tributary.lightning._world.leads_late", lambda *_: False):
+                self.fit(lit.Module(), "waiting", max_epochs=1, logger=logger)
+
+        for leads, cls in (trainer_leads, lit.pl.loggers.CSVLogger), (fabric_leads, lightning_fabric.loggers.CSVLogger):
+            logger = cls(self.dir, leads.__name__)
+            os.makedirs(logger.log_dir)
+            first = self.dir / leads.__name__ / "version_0/metrics.csv"
+            first.write_text("the first leader's rows")
+            with logged():
+                leads(logger)
+            self.assertEqual(first.read_text(), "the first leader's rows")
+            self.assertTrue((self.dir / leads.__name__ / "version_1/metrics.csv").exists())
+
     def test_callback_that_follows_the_batches(self):
         class Counter(lit.pl.Callback):
             def __init__(self, hook):

@@ -193,7 +193,8 @@ class Run(Launch):
     def test_fails_if_all_processes_fail(self):
         self.script("raise ValueError('no data')", start="")
         out = self.run_to_end("-n", "2", "--max-restarts", "1", "fit.py", code=1)
-        self.assertEqual(len(re.findall(r"^\[[01]\] Traceback", out, re.M)), 4, out)
+        self.assertEqual(len(re.findall(r"^\[[01]\] Traceback", out, re.M)), 1, out)
+        self.assertEqual(len(re.findall(r"^\[[01]\] ValueError: no data \(same traceback as", out, re.M)), 3, out)
         self.assertRegex(out.splitlines()[-1], "failed in every process.*ValueError: no data")
 
     def test_others_take_over_from_a_process_that_fails(self):

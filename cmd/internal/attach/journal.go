@@ -22,6 +22,8 @@ const (
 	Reused   Event = "reused"    // The script gets the model of a job that has finished with other arguments.
 	Serves   Event = "serves"    // The script has another number of ranks from the step on.
 	Declines Event = "declines"  // The script leaves its ranks undone, because they exceed [RunFolder.Limit].
+	Trained  Event = "trained"   // The script has trained as a learner, a node or a client, which report no ranks.
+	Led      Event = "led"       // The script leads the job, which has finished.
 )
 
 // Entry is one line of a [Journal].

@@ -124,6 +124,7 @@ func (s *server) noteLastLeader(ctx context.Context) {
 	if state, err := s.worker.Ledger(ctx); err != nil || !state.Finished || given == nil || given.Launch == "" {
 		return
 	}
+	s.Journal.Add(Entry{Event: Led, Job: s.record.Name})
 	ctx, cancel := context.WithTimeout(ctx, launchPatience)
 	defer cancel()
 	auth, err := s.Authority(ctx)
@@ -145,6 +146,16 @@ func (s *server) lastLeader(ctx context.Context, rec *job.Record) []string {
 	if err != nil {
 		return nil
 	}
+	return storedLeader(ctx, auth, rec)
+}
+
+// HasLastLeader reports whether a script is known to have led the finished job with this name.
+func HasLastLeader(ctx context.Context, auth authority.Authority, name string) bool {
+	rec, err := admin.Job(ctx, auth, name)
+	return err == nil && storedLeader(ctx, auth, rec) != nil
+}
+
+func storedLeader(ctx context.Context, auth authority.Authority, rec *job.Record) []string {
 	stored, _ := auth.Get(ctx, admin.DataKey(rec)+leaderKey)
 	if leader, ok := strings.CutPrefix(string(stored.Value), fmt.Sprintln(rec.Spec.Steps)); ok {
 		return strings.SplitN(leader, "\n", 2)

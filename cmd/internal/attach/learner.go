@@ -76,6 +76,7 @@ func (s *server) due(ctx context.Context, _ *request) (reply, error) {
 
 // stepped records an inner step, and replies like [server.due].
 func (s *server) stepped(ctx context.Context, q *request) (r reply, err error) {
+	s.noteTrained()
 	if q.Source != s.learner.source {
 		s.learner.source = q.Source
 		err = s.worker.WithLearner(ctx, func(x *client.Learner) error { x.Source = q.Source; return nil })

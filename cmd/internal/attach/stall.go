@@ -54,6 +54,7 @@ type stalls struct {
 	joined   atomic.Pointer[Entry]             // nil until the parent has joined a job
 	turn     sync.Mutex                        // lets one goroutine at a time use dog
 	handlers sync.WaitGroup
+	trained  sync.Once
 	ended    sync.Once
 }
 
@@ -76,6 +77,13 @@ func (s *server) noteJoined(rec *job.Record) {
 	}
 	s.stalls.joined.Store(&e)
 	s.Journal.Add(e)
+}
+
+// noteTrained tells the launcher that the parent has trained.
+func (s *server) noteTrained() {
+	if e := s.stalls.joined.Load(); e != nil {
+		s.stalls.trained.Do(func() { s.Journal.Add(Entry{Event: Trained, Job: e.Job, Timeout: e.Timeout}) })
+	}
 }
 
 // noteEnded tells the launcher that the parent's job has ended.

@@ -344,7 +344,7 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 		if errors.Is(err, cli.ErrStopped) { // Drop ErrStopped, whose exit code would hide stopErr.
 			return stopErr
 		}
-		return errors.Join(err, stopErr)
+		return joinCauses(err, stopErr)
 	}
 	if r := l.cluster; l.cmd.Host != "" {
 		l.awaitClients(func() bool { return r.broker.Clients() > r.ownClients })

@@ -97,23 +97,6 @@ func TestIgnoredExceptionIsNotTheScripts(t *testing.T) {
 	}
 }
 
-func TestFailureOf(t *testing.T) {
-	crash := errors.New("crash")
-	for _, c := range []struct {
-		ends  []scriptEnd
-		fails bool
-	}{
-		{[]scriptEnd{{}, {}}, false},
-		{[]scriptEnd{{}, {err: crash}}, false},
-		{[]scriptEnd{{}, {err: crash, afterTraining: true}}, true},
-		{[]scriptEnd{{err: crash}, {err: crash}}, true},
-	} {
-		if err := failureOf(c.ends); errors.Is(err, crash) != c.fails {
-			t.Errorf("%v: got %v", c.ends, err)
-		}
-	}
-}
-
 func TestIgnoredFlags(t *testing.T) {
 	c := &Cmd{Port: 1, Dir: "runs/a"}
 	if got := c.ignoredFlags(); got != "" {

@@ -37,7 +37,7 @@ func TestRetriesWaitForOtherMachines(t *testing.T) {
 
 func TestSomeFailuresAreFinal(t *testing.T) {
 	crash := func(exception string) error {
-		return failureOf([]scriptEnd{{err: &scriptError{errors.New("exit status 1"), exception}}})
+		return failureOf([]scriptEnd{{err: &scriptError{errors.New("exit status 1"), exception}}}, nil)
 	}
 	driver, differs := crash("RuntimeError: no driver"), crash("tributary.errors.JobDiffers: other tensors")
 	flagged, limited := &Cmd{UntilFinished: true}, &Cmd{UntilFinished: true, MaxRestarts: new(int)}

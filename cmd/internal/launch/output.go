@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,7 @@ import (
 type console struct {
 	mu             sync.Mutex
 	stdout, stderr io.Writer
+	shown          map[digest]shownTraceback // guarded by mu
 }
 
 func (c *console) write(w io.Writer, line string) {
@@ -54,17 +54,11 @@ func (c *console) copyLines(w io.Writer, prefix string, r io.Reader) (exception 
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 2*longestLine)
 	lines.Split(splitLines)
-	for inTraceback, previous := false, ""; lines.Scan(); {
-		line := lines.Text()
-		c.write(w, prefix+line)
-		if strings.HasPrefix(line, "Traceback (most recent call last):") {
-			inTraceback = !strings.HasPrefix(previous, "Exception ignored ")
-		} else if inTraceback && !strings.HasPrefix(line, " ") {
-			inTraceback, exception = false, strings.TrimSpace(line)
-		}
-		previous = line
+	out := &lineWriter{out: c, w: w, prefix: prefix}
+	for lines.Scan() {
+		out.add(lines.Text())
 	}
-	return exception
+	return out.close()
 }
 
 // capture forwards one output stream of a process to the console.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -63,6 +64,8 @@ type process struct {
 	journal  attach.Journal
 	joinedAt time.Time // when the present start began to train; zero if it has not
 	reused   string    // the job of the last event [attach.Reused]
+	served   []string  // the jobs that the present start has trained
+	led      []string  // the finished jobs that it has led
 
 	mu    sync.Mutex
 	state processState // guarded by mu
@@ -87,6 +90,8 @@ func (p *process) snapshot() processState {
 // begin prepares a start of the process, and returns the environment variables of that start.
 func (p *process) begin() []string {
 	p.starts++
+	p.served = nil
+	p.led = nil
 	p.joinedAt = time.Time{}
 	if !p.python {
 		p.joinedAt = time.Now()
@@ -116,8 +121,11 @@ func (p *process) run(cmd *exec.Cmd) error {
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
 	err := p.await(exited)
-	if err != nil {
-		p.dropMarks()
+	for _, job := range p.markedJobs() {
+		p.led = with(p.led, job)
+		if err != nil { // Another process may now lead the job, since this one may not have saved it.
+			_ = os.Remove(filepath.Join(p.folder, ledMark+job))
+		}
 	}
 	return err
 }
@@ -149,14 +157,16 @@ func (p *process) readJournal() (timeout error) {
 	entries := p.journal.Entries()
 	p.noteLoads(entries)
 	for _, e := range entries {
-		if e.Event == attach.Reused {
+		switch e.Event {
+		case attach.Reused:
 			p.reused = e.Job
-			continue
+		case attach.Serves, attach.Trained:
+			p.served = with(p.served, e.Job)
+		case attach.Led:
+			p.led = with(p.led, e.Job)
+		case attach.Joined, attach.Ended, attach.TimedOut:
+			jobs[e.Job] = e
 		}
-		if isLoad(e) {
-			continue
-		}
-		jobs[e.Job] = e
 		if e.Event == attach.TimedOut && timeout == nil {
 			timeout = stepTimeout(e)
 		}
@@ -197,18 +207,30 @@ func (p *process) noteLoads(entries []attach.Entry) {
 	}
 }
 
-// dropMarks lets another process lead the finished jobs that this one has led, since it may not have saved them.
-func (p *process) dropMarks() {
+// ledMark is the start of the name of a file that says which process has led a finished job.
+const ledMark = "led-"
+
+// markedJobs returns the finished jobs whose marks name this process as the leader.
+func (p *process) markedJobs() (jobs []string) {
 	files, _ := os.ReadDir(p.folder)
 	for _, f := range files {
-		if !strings.HasPrefix(f.Name(), "led-") {
+		job, isMark := strings.CutPrefix(f.Name(), ledMark)
+		if !isMark {
 			continue
 		}
-		path := filepath.Join(p.folder, f.Name())
-		if leader, _ := os.ReadFile(path); strings.HasPrefix(string(leader), fmt.Sprint(p.index, " ")) {
-			_ = os.Remove(path)
+		if leader, _ := os.ReadFile(filepath.Join(p.folder, f.Name())); strings.HasPrefix(string(leader), fmt.Sprint(p.index, " ")) {
+			jobs = append(jobs, job)
 		}
 	}
+	return jobs
+}
+
+// with returns names with name among them.
+func with(names []string, name string) []string {
+	if slices.Contains(names, name) {
+		return names
+	}
+	return append(names, name)
 }
 
 // end takes note that the process is not started again.

@@ -121,14 +121,6 @@ func (l *launcher) sayReused() {
 		"give the experiment a job of its own with --job NAME%s", *name, fresh)
 }
 
-// scriptEnd is how one copy of the script has ended, after its restarts.
-type scriptEnd struct {
-	err error
-	// afterTraining is true if the process first failed after the job had ended, for example while saving the model. No
-	// other process takes over such work, so the whole run fails.
-	afterTraining bool
-}
-
 // startScripts starts the copies of the script. The returned context is canceled when all have exited, and its cause is
 // the run's error, if there is one.
 func (l *launcher) startScripts(ctx context.Context, command []string) context.Context {
@@ -155,6 +147,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 				err := l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
 				return watcher.shares.classify(p, err)
 			})
+			ends[i].led = p.led
 			if p.reused != "" {
 				l.reused.Store(&p.reused)
 			}
@@ -165,7 +158,8 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 	go func() {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
 		stopWorkers()
-		end(cmp.Or(watcher.close(ctx), failureOf(ends)))
+		failure := failureOf(ends, func(job string) bool { return l.hasLeader(ctx, job) })
+		end(cmp.Or(watcher.close(ctx), failure))
 	}()
 	return ended
 }
@@ -182,11 +176,15 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 		if err == nil || ctx.Err() != nil || w.endsRun(ctx, err) {
 			return scriptEnd{}
 		}
-		if crash := new(scriptError); errors.As(err, &crash) && crash.isRefusal() {
+		isOver := l.trainingIsOver(ctx)
+		crash := new(scriptError)
+		switch isRefusal := errors.As(err, &crash) && crash.isRefusal(); {
+		case isRefusal && (!isOver || len(p.served) == 0):
 			return l.giveUp(index, crash, err)
-		}
-		if l.trainingIsOver(ctx) {
-			return scriptEnd{err, restarts == 0 && !errors.As(err, new(stepTimeout))} // Only training is timed.
+		case isOver && errors.As(err, new(stepTimeout)): // Only training is timed.
+			return scriptEnd{err: err}
+		case isOver:
+			return scriptEnd{err: err, afterTraining: restarts == 0 && !isRefusal, served: p.served}
 		}
 		if w.shares.excuses(index, err) {
 			restarts--
@@ -212,17 +210,6 @@ func (l *launcher) giveUp(index int, crash *scriptError, err error) scriptEnd {
 		err = fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)
 	}
 	return scriptEnd{err: err}
-}
-
-// failureOf returns the error of a run whose processes have ended. Processes that failed during training do not count if others took over.
-func failureOf(ends []scriptEnd) error {
-	if !slices.ContainsFunc(ends, func(e scriptEnd) bool { return e.err == nil }) {
-		return fmt.Errorf("the script failed in every process; process 0: %w", ends[0].err)
-	}
-	if i := slices.IndexFunc(ends, func(e scriptEnd) bool { return e.afterTraining }); i >= 0 {
-		return fmt.Errorf("process %d failed after the job had ended: %w", i, ends[i].err)
-	}
-	return nil
 }
 
 // scriptError is the error of a process that failed after printing a Python traceback.

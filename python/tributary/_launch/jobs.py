@@ -6,6 +6,7 @@ import threading
 import weakref
 from typing import Any, Optional
 
+from .._base import run_folder
 from .._base.arguments import job_name
 from ..worker import Worker, flags
 
@@ -28,20 +29,25 @@ def members() -> list[Any]:
 def say_resumed(job: str, step: int, steps: int) -> None:
     """Logs that the parameters are those of an existing job.
 
-    It is a warning, since Python shows nothing lower by default.
+    It is a warning, since Python shows nothing lower by default. Under `tributary run`, each part is said once.
     """
+    if not run_folder.is_first_time("resumed", job, step):
+        return
+    variables = (
+        ". The script's own variables, such as a best metric, are reset unless they are in store= or it loads them"
+    )
     advice = (
         "use tributary run --fresh"
         if os.environ.get("TRIBUTARY_RUN") == "own"
         else f"call tributary.delete({job!r}) first"
     )
     log.warning(
-        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s. "
-        "The script's own variables, such as a best metric, are reset unless they are in store= or it loads them",
+        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s%s",
         job,
         step,
         steps,
         advice,
+        variables if run_folder.is_first_time("variables") else "",
     )
 
 

@@ -14,6 +14,10 @@ WAY = (
     "pass a plain DataLoader with batches of a data set with an index, and change its batches in collate_fn or in the "
     "loop; or loop over it yourself, and pass recompute=False to wrap"
 )
+STREAM_WAY = (
+    "give opt.loader a function of (rank, ranks) that returns an iterable of that rank's batches with state_dict() and "
+    "load_state_dict(), such as torchdata's StatefulDataLoader"
+)
 
 
 class Source(NamedTuple):
@@ -38,7 +42,7 @@ def source_of(given: Any, batch_size: Optional[int], seed: Optional[int], option
     if not isinstance(given, data.DataLoader):
         return Source(given, BATCH_SIZE if batch_size is None else batch_size, seed, options)
     _refuse_own_iteration(given)
-    check_loader(given, WAY)
+    check_loader(given, STREAM_WAY if isinstance(given.dataset, data.IterableDataset) else WAY)
     dataset: Any = given.dataset
     batches = _undivided(given.batch_sampler)
     size = getattr(batches, "batch_size", None) or max(1, len(dataset) // max(1, len(batches)))

@@ -1,10 +1,11 @@
 """Stores the state of loaders and schedulers with each rank, so that any process can continue the rank."""
 
-from typing import Any, Callable, Iterable, Optional
+from typing import Callable, Iterable, Optional
 
 from ..ranks import EVERY, Common, load
 from ..session import Session
 from .member import Member
+from .untrained import SEED_ADVICE
 
 
 class Notes:
@@ -13,11 +14,12 @@ class Notes:
     A rank has no notes at step 0, or if an earlier release has made its steps.
     """
 
-    def __init__(self, member: Member, common: dict[str, Any]) -> None:
-        """`common` has the values that should be the same in all processes, by the words that a warning uses."""
+    def __init__(self, member: Member, untrained: dict[str, str]) -> None:
+        """`untrained` has the digests of the tensors that the job lacks, by the words that a warning uses."""
         self._member = member
         self._due = member.due
-        self.common = Common(common)
+        self.untrained = untrained
+        self.common = Common(dict(untrained))
         self.place: Optional[Callable[[int], object]] = None  # returns a rank's place in a stream of data
         self._of: dict[int, dict] = {}
         self._unread: set[int] = set()
@@ -87,9 +89,10 @@ class Notes:
         difference = self._member.ask(lambda session: self.common.differs(session, self._due.step))
         if difference:
             self._member.warn(
-                "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere",
+                "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere%s",
                 self._member.job,
                 difference,
+                f", and {SEED_ADVICE}" if any(what in difference for what in self.untrained) else "",
             )
 
 

@@ -51,6 +51,10 @@ class UnusedTensors:
         """Forgets the backward passes so far."""
         self._computed.clear()
 
+    def had_backward(self) -> bool:
+        """Reports whether a hook has seen a backward pass."""
+        return bool(self._computed)
+
     def no_backward(self) -> bool:
         """Reports whether the hooks show that the present gradients come from no backward pass."""
         if self._computed:

@@ -113,7 +113,7 @@ class Ranked(Form):
                 self._loop.recipe.note_data(data.describe(first, self._every))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
-                self._loop.drill.note_batch(batch)
+                self._loop.note_batch(batch, "sampler")
                 self._outer.seed_unit(seed)
                 yield batch
 
