@@ -140,17 +140,33 @@ func newBackedRig(t *testing.T, spec *job.Spec, direct string) (r *rig, restart 
 // streamsDirectly waits until every backup receives its stream over a direct connection.
 func (r *rig) streamsDirectly() {
 	r.t.Helper()
-	var all []cluster.ShardStats
-	await(r.t, patience, func() string { return fmt.Sprintf("backups without a direct connection: %+v", all) }, func() bool {
-		all = nil
-		for i := range r.spec.Servers {
-			var part []cluster.ShardStats
-			if admin.Ask(r.t.Context(), r.nats, fmt.Sprint("ps-", i+1), "stats", []byte(r.spec.Name), &part) == nil {
-				all = append(all, slices.DeleteFunc(part, func(s cluster.ShardStats) bool { return !s.Backup || !s.Stream.Direct || s.Stream.Inputs == 0 })...)
+	await(r.t, patience, func() string { return "a backup without a direct connection" }, func() bool {
+		return r.countReplicas(func(s cluster.ShardStats) bool { return s.Backup && s.Stream.Direct && s.Stream.Inputs > 0 }) == r.spec.Shards
+	})
+}
+
+// streamsAggregates waits until every primary has sent its backup an aggregate.
+func (r *rig) streamsAggregates() {
+	r.t.Helper()
+	await(r.t, patience, func() string { return "a primary that forwards every push" }, func() bool {
+		return r.countReplicas(func(s cluster.ShardStats) bool { return s.Stream != nil && s.Stream.Aggregates > 0 }) == r.spec.Shards
+	})
+}
+
+// countReplicas returns the number of the job's replicas whose statistics satisfy is.
+func (r *rig) countReplicas(is func(cluster.ShardStats) bool) (n int) {
+	for i := range r.spec.Servers {
+		var part []cluster.ShardStats
+		if admin.Ask(r.t.Context(), r.nats, fmt.Sprint("ps-", i+1), "stats", []byte(r.spec.Name), &part) != nil {
+			continue
+		}
+		for _, s := range part {
+			if is(s) {
+				n++
 			}
 		}
-		return len(all) == r.spec.Shards
-	})
+	}
+	return n
 }
 
 // TestFailover kills one server and pauses another. The job continues each time without a rollback, and ends like an
@@ -170,6 +186,7 @@ func TestFailover(t *testing.T) {
 	k.attach()
 	first := k.protected()
 	k.streamsDirectly()
+	k.streamsAggregates()
 	k.survives(first.Coordinator, syscall.SIGKILL, restart)
 	sameWorkers(t, first, k.survives("ps-2", syscall.SIGSTOP, restart))
 	k.spec.Servers, k.spec.Replicas, k.spec.Timeouts.Failover = 1, 0, 0

@@ -24,6 +24,7 @@ type side struct {
 	*Replica
 	digests map[uint64]uint64 // of its shard's outputs, by input
 	sent    []wire.Header     // to workers and to the coordinator
+	outs    []shard.Out       // the same messages, with their receivers and payloads
 	params  []byte            // the latest parameters of chunk 0 that its shard has output
 	disk    []shard.Out       // reads and writes that have not ended
 	removed []uint64          // the steps of the files that it has withdrawn
@@ -37,7 +38,7 @@ type envelope struct {
 	tail []byte
 }
 
-// pair drives both replicas of a job's only shard by hand. The job has one rank and two chunks.
+// pair drives both replicas of a job's only shard by hand. The job has two chunks.
 type pair struct {
 	t               *testing.T
 	led             ledger.State
@@ -58,16 +59,25 @@ func must[T any](x T, err error) T {
 
 // newPair starts both replicas. change, if not nil, edits the configuration of the primary (i is 0) and of the backup.
 func newPair(t *testing.T, change func(i int, c *Config)) *pair {
+	return newPairOf(t, []string{"w"}, 0, change)
+}
+
+// newPairOf is like newPair for a job with a rank for each worker, on servers with the given abilities.
+func newPairOf(t *testing.T, workers []string, abilities ledger.Abilities, change func(i int, c *Config)) *pair {
 	p := &pair{t: t, now: time.Second}
-	p.decide(&ledger.Decision{Kind: ledger.View, View: 1, Ranks: []ledger.Member{{Worker: "w", Incarnation: 1}}})
-	p.decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{2}, Placement: ledger.PlaceWithBackups(servers[:1], servers[1:])})
+	var ranks []ledger.Member
+	for _, w := range workers {
+		ranks = append(ranks, ledger.Member{Worker: w, Incarnation: 1})
+	}
+	p.decide(&ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks})
+	p.decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{2}, Placement: ledger.PlaceWithBackups(servers[:1], servers[1:]), Abilities: abilities})
 	lay := must(layout.New([]layout.Tensor{{Name: "w", Shape: []int{2 * chunkLen}}}, chunkLen))
 	var sides [2]*side
 	for i := range sides {
 		s := &side{digests: map[uint64]uint64{}}
-		terms := protocol.Terms{Job: "job", Layout: lay, Shards: 1, Ranks: 1, Steps: 1000, Window: 8, Broadcast: true, Checkpoints: 2}
+		terms := protocol.Terms{Job: "job", Layout: lay, Shards: 1, Ranks: len(ranks), Steps: 1000, Window: 8, Broadcast: true, Checkpoints: 2}
 		update := protocol.Update{Rule: must(optim.New[float32]("sgd", map[string]any{"momentum": 0.9})), LR: func(uint64) float64 { return 0.1 },
-			Agg: must(aggregate.New[float32](aggregate.Config{Rule: "mean", By: "examples"}, 1))}
+			Agg: must(aggregate.New[float32](aggregate.Config{Rule: "mean", By: "examples"}, len(ranks)))}
 		cfg := Config{Shard: shard.ConfigOf(&terms, &update, 0), Self: servers[i], Limits: Limits{Inline: 16}, Handled: s.handled}
 		if cfg.Shard.Epoch = 2; change != nil {
 			change(i, &cfg)
@@ -151,6 +161,8 @@ func (p *pair) do(s *side, outs []shard.Out) {
 			s.removed = append(s.removed, o.Cut.Step)
 		default:
 			s.sent = append(s.sent, o.H)
+			o.Tail = slices.Clone(o.Tail)
+			s.outs = append(s.outs, o)
 		}
 	}
 }

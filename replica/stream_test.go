@@ -64,6 +64,7 @@ func TestImpossibleFrames(t *testing.T) {
 		"too many pieces":       func(e *envelope) { le.PutUint32(e.tail[28:], math.MaxUint32) },
 		"a piece of 4 GiB":      func(e *envelope) { le.PutUint32(e.tail[headLen:], math.MaxUint32) },
 		"an unknown kind":       func(e *envelope) { e.tail[24] = byte(promotion) },
+		"withheld and sent":     func(e *envelope) { e.tail[26] = byte(wire.WithheldValues) },
 		"another input":         func(e *envelope) { le.PutUint64(e.tail, e.h.Seq+1) },
 		"a piece that is short": func(e *envelope) { e.tail = e.tail[:4] },
 		"a piece that differs":  func(e *envelope) { e.tail[5]++ },
@@ -215,7 +216,10 @@ func TestSecret(t *testing.T) {
 // Whatever decodes encodes to an input that decodes alike, and nothing makes a backup panic.
 func FuzzInput(f *testing.F) {
 	push := wire.NewMessage(wire.Header{Kind: wire.Push, Job: "job", Worker: "w", Count: 1}, []byte{1, 2, 3, 4}, nil)
-	for _, in := range []input{{kind: message, msg: push}, {kind: message, msg: push, vouched: true, pieces: []piece{{4, 7}}}, {kind: tick, x: 1, y: 2},
+	header := wire.NewMessage(push.Header, nil, nil)
+	header.Withheld = wire.WithheldValues
+	for _, in := range []input{{kind: message, msg: header}, {kind: chunkAggregate, msg: push}, {kind: localReaders, text: "w x"},
+		{kind: message, msg: push}, {kind: message, msg: push, vouched: true, pieces: []piece{{4, 7}}}, {kind: tick, x: 1, y: 2},
 		{kind: notSaved, text: "full"}, {kind: loaded}, {kind: secret, text: string(make([]byte, secretLen))}} {
 		in.n = 2
 		f.Add(in.encode())
@@ -227,8 +231,7 @@ func FuzzInput(f *testing.F) {
 				t.Fatalf("%x encodes to %x, which decodes otherwise: %v", b, once, err)
 			}
 		}
-		p := newPair(t, func(_ int, c *Config) { c.Inline = 0 })
-		p.settle()
+		p := newAggregating(t, func(c *Config) { c.Inline = 0 })
 		h := p.primary.header(wire.Input)
 		h.Seq, h.CRC = 2, wire.Checksum(b)
 		p.do(p.backup, p.backup.Handle(p.message(h, b), p.now))

@@ -234,6 +234,7 @@ func TestExplain(t *testing.T) {
 			s.OnLoss, s.Recompute, s.OnBad, s.Checkpoint.Every, s.Optimizer.Schedule.Kind = job.Shrink, false, "null", 0, "cosine"
 		},
 		"backups":      func(s *job.Spec) { s.Replicas, s.Servers = 2, 3 },
+		"aggregates":   func(s *job.Spec) { s.Replicas, s.Servers, s.Ranks, s.Optimizer.Rule = 2, 3, 4, "adamw" },
 		"stale":        func(s *job.Spec) { s.Staleness, s.OnLoss, s.Level = 2, job.Wait, "durable" },
 		"asynchronous": func(s *job.Spec) { s.Staleness, s.Aggregate.By = -1, "uniform" },
 		"aggregation": func(s *job.Spec) {

@@ -50,7 +50,7 @@ func TestAggregates(t *testing.T) {
 	}
 	t.Logf("%d aggregates, %d messages for local readers; strikes: %d before, %d during, %d after, %d at a worker and its primary",
 		sum.Aggregates, sum.ReadLocally, sum.StrikesBefore, sum.StrikesDuring, sum.StrikesAfter, sum.StrikesOfBoth)
-	if min(sum.Aggregates, sum.ReadLocally) == 0 {
+	if min(sum.Aggregates, sum.ReadLocally, sum.StrikesBefore, sum.StrikesDuring, sum.StrikesAfter, sum.StrikesOfBoth) == 0 {
 		t.Error("one of these never happened")
 	}
 }
