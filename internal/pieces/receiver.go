@@ -92,6 +92,17 @@ func (r *Receiver[K]) Begin(key K, ref Ref, buffer []byte, now time.Duration) {
 	r.transfers = append(r.transfers, &transfer[K]{Progress: Progress{Ref: ref, Moved: now}, key: key, data: buffer})
 }
 
+// Expect notes that the holder sends the first pieces of a transfer unasked, up to [Window], which saves a round trip.
+// It must directly follow [Receiver.Begin]. Such a piece is requested only if a probe shows that it was lost.
+func (r *Receiver[K]) Expect(key K, pieces int, now time.Duration) {
+	t := r.find(key)
+	for len(t.pending) < min(pieces, Window) && t.next < t.Ref.Len {
+		t.pending = append(t.pending, pending{at: t.next, probes: r.probes})
+		t.next += r.lengthAt(t, t.next)
+	}
+	t.resetTimer(now, r.cfg.Retry)
+}
+
 // Drop ends the transfer with the given key, if there is one. Its buffer is no longer written.
 func (r *Receiver[K]) Drop(key K) { r.DropIf(func(k K) bool { return k == key }) }
 

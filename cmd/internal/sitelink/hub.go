@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"tributary/comm"
@@ -94,7 +95,7 @@ func (h *Hub) Call(ctx context.Context, site int, parts []pieces.Value, room Roo
 		c.outgoing = outgoing{h.latest, parts}
 		s.call = c
 		if s.process.ready {
-			h.offerFirst(s, &c.outgoing)
+			c.offer(h.sender(s), math.MaxUint64, s.process.holds)
 		}
 	})
 	select {
@@ -146,7 +147,9 @@ func (h *Hub) handle(m *wire.Message) {
 	h.hear(s)
 	switch m.Kind {
 	case wire.AskParcel:
-		h.sendPiece(s, m)
+		if parcel := h.current(s); parcel != nil {
+			parcel.answer(h.sender(s), m)
+		}
 	case wire.Parcel:
 		h.beginReply(s, m)
 	case wire.ParcelPiece:
@@ -192,25 +195,8 @@ func (h *Hub) send(site string, header *wire.Header, tail []byte) {
 	h.publish(comm.WorkerSubject(h.opts.Job, site), header, tail)
 }
 
-// offerFirst offers a parcel to a process for the first time, with the short parts that it does not hold.
-func (h *Hub) offerFirst(s *seat, parcel *outgoing) {
-	holds := s.process.holds
-	h.offer(s, parcel, func(i int) bool { return i >= len(holds) || holds[i] != parcel.parts[i].Ref })
-}
-
-func (h *Hub) offer(s *seat, parcel *outgoing, inline func(part int) bool) {
-	header := h.header(s)
-	tail := parcel.offer(header, inline)
-	h.send(s.name, header, tail)
-}
-
-func (h *Hub) sendPiece(s *seat, m *wire.Message) {
-	if parcel := h.current(s); parcel != nil {
-		header := h.header(s)
-		if tail, ok := parcel.piece(header, m); ok {
-			h.send(s.name, header, tail)
-		}
-	}
+func (h *Hub) sender(s *seat) sender {
+	return sender{*h.header(s), func(header *wire.Header, tail []byte) { h.send(s.name, header, tail) }}
 }
 
 // beginReply starts to receive the reply that m offers, if the site's call lacks one.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
+	"tributary/internal/pieces"
 )
 
 // redirect answers a Join, with which every site begins. Only a site that knows the error code goes on with Attend, so
@@ -32,6 +33,7 @@ func (h *Hub) attend(m *wire.Message) {
 	answer := h.header(s)
 	answer.Kind = wire.Attend
 	answer.Rank = uint32(s.number) + 1
+	answer.Count = uint32(pieces.TotalWindow * pieces.Len / len(h.seats)) // All sites together cannot flood the script.
 	if c := s.call; c != nil && c.reply == nil {
 		answer.Step = c.number
 		answer.At = 1
@@ -42,7 +44,7 @@ func (h *Hub) attend(m *wire.Message) {
 	}
 	s.process.ready = m.Submission == h.opts.Run
 	if parcel := h.current(s); parcel != nil && m.Step != parcel.number {
-		h.offer(s, parcel, never)
+		parcel.offer(h.sender(s), 0, nil)
 	}
 }
 

@@ -40,6 +40,7 @@ type Link struct {
 
 	run      uint64 // 0 until the script has admitted the site
 	number   int
+	budget   uint64 // the bytes of a reply that the site may send unasked
 	accepted bool
 	script   uint64        // the nonce of the script's process
 	heard    time.Duration // when that process last sent something
@@ -157,7 +158,7 @@ func (l *Link) Reply(call *Call, parts ...[]byte) {
 	l.whileOpen(func() {
 		if l.in == call.parcel {
 			l.reply = reply
-			l.offerReply(func(int) bool { return true })
+			reply.offer(l.sender(), l.budget, nil)
 		}
 	})
 }
@@ -169,6 +170,8 @@ func (l *Link) header() *wire.Header {
 func (l *Link) send(h *wire.Header, tail []byte) {
 	l.publish(comm.CoordSubject(l.opts.Job, l.opts.Site), h, tail)
 }
+
+func (l *Link) sender() sender { return sender{*l.header(), l.send} }
 
 func (l *Link) tick() {
 	if l.err == nil {
@@ -221,7 +224,9 @@ func (l *Link) handle(m *wire.Message) {
 			l.advance(l.in.take(m, l.now()))
 		}
 	case wire.AskParcel:
-		l.sendPiece(m)
+		if l.reply != nil {
+			l.reply.answer(l.sender(), m)
+		}
 	}
 }
 
@@ -239,6 +244,7 @@ func (l *Link) meet(m *wire.Message) {
 	default:
 		l.run = m.Submission
 		l.number = int(m.Rank) - 1
+		l.budget = uint64(m.Count)
 		l.script = m.Run
 		l.obstacle = "its script is silent or cut off; this site continues when the run resumes"
 		l.forgetParcel()
@@ -253,7 +259,7 @@ func (l *Link) handleAnswer(m *wire.Message) {
 	case m.Code != wire.OK:
 		l.fail(m.Err())
 	case m.At == 1 && l.reply != nil && m.Step == l.reply.number:
-		l.offerReply(never)
+		l.reply.offer(l.sender(), 0, nil)
 	}
 }
 
@@ -329,21 +335,5 @@ func (l *Link) askForPieces() {
 		h := l.header()
 		l.in.ask(h, due)
 		l.send(h, nil)
-	}
-}
-
-func (l *Link) offerReply(inline func(part int) bool) {
-	h := l.header()
-	tail := l.reply.offer(h, inline)
-	l.send(h, tail)
-}
-
-func (l *Link) sendPiece(m *wire.Message) {
-	if l.reply == nil {
-		return
-	}
-	h := l.header()
-	if tail, ok := l.reply.piece(h, m); ok {
-		l.send(h, tail)
 	}
 }

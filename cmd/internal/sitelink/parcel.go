@@ -4,59 +4,42 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"tributary/comm/wire"
 	"tributary/internal/pieces"
 )
 
-// The tail of a Parcel message has an entry for each part: its length and checksum as little-endian uint64, and a byte
-// that is 1 if the part's bytes follow at once.
+// The tail of a Parcel message has an entry for each part: its length and checksum as little-endian uint64, and in one
+// byte the number of its pieces that follow unasked.
 const (
 	entryBytes = 17
 	maxParts   = 8
-	// maxInline is the longest part that travels with its offer, which saves a round trip.
-	maxInline = pieces.Len
 )
 
 // offer describes one part of a parcel.
 type offer struct {
-	ref  pieces.Ref
-	data []byte // nil unless the part came with its offer
+	ref    pieces.Ref
+	pushed uint8 // the number of pieces that follow the offer
 }
 
-// encodeOffers returns the tail that offers parts. It includes the short parts for which inline reports true.
-func encodeOffers(parts []pieces.Value, inline func(part int) bool) (tail []byte) {
-	for i, part := range parts {
-		tail = binary.LittleEndian.AppendUint64(tail, part.Ref.Len)
-		tail = binary.LittleEndian.AppendUint64(tail, part.Ref.Sum)
-		if part.Ref.Len > 0 && part.Ref.Len <= maxInline && inline(i) {
-			tail = append(append(tail, 1), part.Data...)
-		} else {
-			tail = append(tail, 0)
-		}
+func encodeOffers(offers []offer) (tail []byte) {
+	for _, o := range offers {
+		tail = binary.LittleEndian.AppendUint64(tail, o.ref.Len)
+		tail = binary.LittleEndian.AppendUint64(tail, o.ref.Sum)
+		tail = append(tail, o.pushed)
 	}
 	return tail
 }
 
-// decodeOffers parses the result of [encodeOffers]. The offers refer to tail.
 func decodeOffers(tail []byte) (offers []offer, err error) {
-	for len(tail) > 0 {
-		if len(tail) < entryBytes || len(offers) == maxParts {
-			return nil, fmt.Errorf("its offer has %d stray bytes after %d parts", len(tail), len(offers))
-		}
-		o := offer{ref: pieces.Ref{Len: binary.LittleEndian.Uint64(tail), Sum: binary.LittleEndian.Uint64(tail[8:])}}
-		inline := tail[entryBytes-1]
-		tail = tail[entryBytes:]
-		if inline == 1 && o.ref.Len > 0 && o.ref.Len <= min(maxInline, uint64(len(tail))) {
-			o.data, tail = tail[:o.ref.Len], tail[o.ref.Len:]
-		} else if inline != 0 {
-			return nil, fmt.Errorf("its offer lacks the %d bytes of part %d", o.ref.Len, len(offers))
-		}
-		if (o.data != nil || o.ref.Len == 0) && pieces.NewValue(o.data).Ref != o.ref {
-			return nil, errChecksum
-		}
-		offers = append(offers, o)
+	if len(tail)%entryBytes != 0 || len(tail) > maxParts*entryBytes {
+		return nil, fmt.Errorf("its offer has %d bytes", len(tail))
+	}
+	for entry := range slices.Chunk(tail, entryBytes) {
+		ref := pieces.Ref{Len: binary.LittleEndian.Uint64(entry), Sum: binary.LittleEndian.Uint64(entry[8:])}
+		offers = append(offers, offer{ref, entry[entryBytes-1]})
 	}
 	return offers, nil
 }
@@ -72,31 +55,58 @@ type outgoing struct {
 	parts  []pieces.Value
 }
 
-// offer completes the header of the parcel's offer, and returns its tail.
-func (o *outgoing) offer(h *wire.Header, inline func(part int) bool) []byte {
-	tail := encodeOffers(o.parts, inline)
+// sender sends a message to the peer. The header has the fields that name both processes.
+type sender struct {
+	header wire.Header
+	send   func(h *wire.Header, tail []byte)
+}
+
+// offer offers the parcel. Its first pieces follow at once as far as budget bytes allow, except those of the parts that
+// the peer holds. A repeated offer has no budget, because the first one's pieces may still be on a slow link.
+func (o *outgoing) offer(to sender, budget uint64, holds []pieces.Ref) {
+	offers := make([]offer, len(o.parts))
+	for i, part := range o.parts {
+		offers[i].ref = part.Ref
+		if i < len(holds) && holds[i] == part.Ref {
+			continue
+		}
+		size := min(part.Ref.Len, pieces.Window*pieces.Len)
+		if size > budget {
+			size = budget / pieces.Len * pieces.Len
+		}
+		budget -= size
+		offers[i].pushed = uint8((size + pieces.Len - 1) / pieces.Len)
+	}
+	h, tail := to.header, encodeOffers(offers)
 	h.Kind = wire.Parcel
 	h.Step = o.number
 	h.CRC = wire.Checksum(tail)
-	return tail
+	to.send(&h, tail)
+	for i, part := range offers {
+		for at := uint64(0); at < uint64(part.pushed)*pieces.Len; at += pieces.Len {
+			o.sendPiece(to, uint32(i), pieces.Request{Ref: part.ref, At: at, Len: uint32(min(pieces.Len, part.ref.Len-at))})
+		}
+	}
 }
 
-// never is the argument inline for a repeated offer, whose first copy may still be on a slow link.
-func never(int) bool { return false }
-
-// piece completes the header of the answer to the request m, and returns its tail. ok is false if m asks for nothing
-// that this parcel has.
-func (o *outgoing) piece(h *wire.Header, m *wire.Message) (tail []byte, ok bool) {
-	request, ok := wire.PieceRequestOf(&m.Header)
-	if !ok || m.Step != o.number || m.Chunk >= uint32(len(o.parts)) {
-		return nil, false
+// answer sends the piece that the AskParcel m asks for, if this parcel has it.
+func (o *outgoing) answer(to sender, m *wire.Message) {
+	if request, ok := wire.PieceRequestOf(&m.Header); ok && m.Step == o.number && m.Chunk < uint32(len(o.parts)) {
+		o.sendPiece(to, m.Chunk, request)
 	}
-	reply, ok := o.parts[m.Chunk].Answer(request)
+}
+
+func (o *outgoing) sendPiece(to sender, part uint32, request pieces.Request) {
+	reply, ok := o.parts[part].Answer(request)
+	if !ok {
+		return
+	}
+	h := to.header
 	h.Kind = wire.ParcelPiece
 	h.Step = o.number
-	h.Chunk = m.Chunk
-	wire.PieceReply(reply).Put(h)
-	return reply.Data, ok
+	h.Chunk = part
+	wire.PieceReply(reply).Put(&h)
+	to.send(&h, reply.Data)
 }
 
 // partKey names a part of the parcel that is arriving from a peer. A site has only peer 0.
@@ -128,10 +138,10 @@ func (in *incoming) begin(offers []offer, room Room, held []pieces.Value, now ti
 		switch {
 		case lengths[i] != o.ref.Len:
 			part = held[i]
-		case uint64(len(o.data)) == o.ref.Len:
-			copy(part.Data, o.data)
-		default:
-			in.receiver.Begin(partKey{in.peer, i}, o.ref, part.Data, now)
+		case o.ref.Len > 0:
+			key := partKey{in.peer, i}
+			in.receiver.Begin(key, o.ref, part.Data, now)
+			in.receiver.Expect(key, int(o.pushed), now)
 			in.missing++
 		}
 		in.parts = append(in.parts, part)

@@ -28,6 +28,7 @@ type rig struct {
 	random *rand.Rand
 	loss   float64 // the chance that a message is lost, and that it is repeated
 	bytes  map[string]int
+	kinds  [wire.NumKinds]int
 }
 
 func runRig(t *testing.T, seed uint64, loss float64, test func(*rig)) {
@@ -58,7 +59,7 @@ func (c *wireConn) kill() {
 
 func (c *wireConn) Publish(subject string, h *wire.Header, tail []byte) error {
 	c.rig.checkFields(h)
-	for range c.copies(len(tail)) {
+	for range c.copies(h.Kind, len(tail)) {
 		if err := c.Conn.Publish(subject, h, tail); err != nil {
 			return err
 		}
@@ -66,11 +67,12 @@ func (c *wireConn) Publish(subject string, h *wire.Header, tail []byte) error {
 	return nil
 }
 
-func (c *wireConn) copies(size int) int {
+func (c *wireConn) copies(kind wire.Kind, size int) int {
 	r := c.rig
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.bytes[c.name] += size
+	r.kinds[kind]++
 	switch x := r.random.Float64(); {
 	case c.dead || x < r.loss:
 		return 0
@@ -84,6 +86,12 @@ func (r *rig) sent(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.bytes[name]
+}
+
+func (r *rig) count(kind wire.Kind) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.kinds[kind]
 }
 
 func (r *rig) checkFields(h *wire.Header) {

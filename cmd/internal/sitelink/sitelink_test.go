@@ -172,10 +172,8 @@ func TestSitesAreApart(t *testing.T) {
 			request := as.header()
 			call.parcel.ask(request, pieces.Due[partKey]{Request: pieces.Request{Ref: pieces.NewValue(long).Ref, Len: 100}})
 			conn.Publish(comm.CoordSubject(testJob, "south"), request, nil)
-			offer := as.header()
 			forged := outgoing{call.parcel.number, []pieces.Value{pieces.NewValue([]byte("forged"))}}
-			tail := forged.offer(offer, func(int) bool { return true })
-			conn.Publish(comm.CoordSubject(testJob, "south"), offer, tail)
+			forged.offer(sender{*as.header(), south.send}, 100, nil)
 		}
 		synctest.Wait()
 		if sent := r.sent("script") - before; sent != 0 {
@@ -196,8 +194,8 @@ func TestBadReplyFailsOnlyItsCall(t *testing.T) {
 
 		c := r.call(h, 0, func([]uint64) ([][]byte, error) { return nil, errLarge }, long)
 		r.echo(north)
-		if err := <-c.err; !errors.Is(err, ErrBadReply) || !errors.Is(err, errLarge) || r.sent("north") > 100 {
-			r.Errorf("a large reply: %v after %d bytes", err, r.sent("north"))
+		if err := <-c.err; !errors.Is(err, ErrBadReply) || !errors.Is(err, errLarge) {
+			r.Errorf("a large reply: %v", err)
 		}
 
 		c = r.call(h, 0, allocate, nil)
@@ -257,23 +255,58 @@ func TestDeliver(t *testing.T) {
 	})
 }
 
-func FuzzOffers(f *testing.F) {
-	parts := []pieces.Value{pieces.NewValue([]byte("{}")), {}, pieces.NewValue(long)}
-	f.Add(encodeOffers(parts, never))
-	f.Add(encodeOffers(parts, func(int) bool { return true }))
-	f.Add(bytes.Repeat([]byte{1}, 3*entryBytes))
-	f.Fuzz(func(t *testing.T, tail []byte) {
+// A reply within the site's budget needs no request, and a longer one waits for requests.
+func TestFirstPiecesAreNotRequested(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		h, _ := r.listen(7)
+		l, _ := r.mustJoin(LinkOptions{Site: "north"})
+		synctest.Wait()
+		l.whileOpen(func() { l.budget = uint64(len(long)) + 100 })
+		for parts, want := range []int{1: 0, 2: 4} {
+			before := r.count(wire.AskParcel)
+			c := r.call(h, 0, allocate, [][]byte{randomBytes(byte(parts), len(long)), long}[:parts]...)
+			r.echo(l)
+			r.wantEcho(c)
+			if got := r.count(wire.AskParcel) - before; got != want {
+				r.Errorf("%d parts took %d requests, want %d", parts, got, want)
+			}
+		}
+	})
+}
+
+// No offer and no piece crashes a receiver, or makes it accept bytes that were not offered.
+func FuzzReplies(f *testing.F) {
+	part := pieces.NewValue([]byte("reply"))
+	f.Add(encodeOffers([]offer{{part.Ref, 1}, {}}), uint32(0), uint64(0), part.Data)
+	f.Add(encodeOffers([]offer{{pieces.Ref{Len: 1 << 63}, 255}}), uint32(9), uint64(1<<63), []byte{})
+	f.Add(bytes.Repeat([]byte{1}, 3*entryBytes+1), uint32(1), uint64(3), part.Data)
+	f.Fuzz(func(t *testing.T, tail []byte, index uint32, at uint64, data []byte) {
 		offers, err := decodeOffers(tail)
 		if err != nil {
 			return
 		}
-		var parts []pieces.Value
-		for _, o := range offers {
-			parts = append(parts, pieces.Value{Ref: o.ref, Data: o.data})
+		if again := encodeOffers(offers); !bytes.Equal(again, tail) || len(offers) > maxParts {
+			t.Fatalf("%x decodes to %d parts, which encode to %x", tail, len(offers), again)
 		}
-		again := encodeOffers(parts, func(i int) bool { return offers[i].data != nil })
-		if !slices.Equal(again, tail) || len(offers) > maxParts {
-			t.Errorf("%x decodes to %d parts, which encode to %x", tail, len(offers), again)
+		in := incoming{receiver: pieces.NewReceiver[partKey](pieces.Config{Retry: probeAfter})}
+		room := func(lengths []uint64) ([][]byte, error) {
+			if slices.ContainsFunc(lengths, func(n uint64) bool { return n > 2*pieces.Len }) {
+				return nil, errors.New("too large")
+			}
+			return allocate(lengths)
+		}
+		if len(offers) == 0 || in.begin(offers, room, nil, 0) != nil {
+			return
+		}
+		m := wire.Message{Header: wire.Header{Chunk: index}, Tail: data}
+		wire.PieceReply{Ref: offers[int(index)%len(offers)].ref, At: at, Data: data}.Put(&m.Header)
+		if in.take(&m, 0) != nil || in.missing > 0 {
+			return
+		}
+		for i, got := range in.data() {
+			if len(got) > 0 && pieces.NewValue(got).Ref != offers[i].ref {
+				t.Errorf("part %d is accepted with other bytes than were offered", i)
+			}
 		}
 	})
 }
