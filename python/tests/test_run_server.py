@@ -103,8 +103,18 @@ class Rounds(Served):
         self.finish(sites, result)
         self.assertEqual(self.serve(Regression(0), 3, resume=True, **job).digest, wanted.digest)  # No site is awaited.
 
+    def test_strategies_of_the_manual(self):
+        for strategy in ("FedAvgM", "FedYogi", "QFedAvg", "FedMedian", "FedTrimmedAvg", "Reptile"):
+            sites = self.sites(Regression(0), Regression(1))
+            result = self.serve(Regression(0), 2, run=strategy, strategy=strategy)
+            self.finish(sites, result)
+            self.assertEqual(result.digest, self.simulate(Regression, 2, strategy=strategy).digest, strategy)
+
     def test_hooks_exchange_any_arrays(self):
         class Client(Regression):
+            def get_parameters(self, config):  # South has a smaller model, and still gets the script's dtypes.
+                return [np.zeros((2, 2), np.float16)] if self.number else super().get_parameters(config)
+
             def fit(self, parameters, config):
                 arrays, examples, _ = super().fit(parameters, config)
                 part = [arrays[0][:2] * config["mask"][:2]] if self.number else arrays
@@ -129,6 +139,9 @@ class Rounds(Served):
         self.assertEqual(result.digest, self.simulate(Client, 2, hooks=simulated).digest)
         np.testing.assert_equal(served.seen, simulated.seen)
         self.finish(sites, result)
+
+    def test_one_site(self):
+        self.finish(self.sites(Counter(0)), self.serve(Counter(0), 1, sites=["north"]))
 
     def test_seeds_are_secret_by_default(self):
         secret, public, simulated = Counter(0), Counter(1), [Counter(0), Counter(1)]
@@ -340,6 +353,19 @@ class Refusals(Served):
         tributary.submit(self.job, Counter(0), nats=self.cluster.nats)
         with self.assertRaisesRegex(tributary.JobDiffers, "has a submitted job.*tributary.delete"):
             self.serve(Counter(0), 1)
+        tributary.delete(self.job, nats=self.cluster.nats)
+        with self.assertLogs("tributary") as logs:
+            server = in_thread(self.serve, Counter(0), 1, encoding={"push": "int8"})
+            until(lambda: server.done() or (self.folder / "run/sites.json").exists(), HANG_SECONDS)
+            self.finish(self.sites(Counter(0), Counter(1)), server.result(HANG_SECONDS))
+        self.assertIn("they travel as float32", "".join(logs.output))
+
+    def test_submit_takes_what_is_refused(self):
+        self.cluster.serve("ps-2")
+        private = {"privacy": {"epsilon": 8, "delta": 1e-3, "clip": 1}}
+        for number, fields in enumerate([private, {"closing": {"quorum": 2}}, {"strategy": "FedBuff"}, {"encoding": {"push": "int8"}}]):
+            federated = {"clients": 10, "fraction_train": 0.3}
+            self.assertTrue(tributary.submit(f"job-{number}", Counter(0), federated=federated, nats=self.cluster.nats, **fields))
 
 
 class ForeignBytes(unittest.TestCase):

@@ -61,7 +61,6 @@ type siteServer struct {
 	request  *request
 	greeting []byte
 	run      *servedRun
-	release  func() // gives up the job's name; nil until it is claimed
 	reporter sync.WaitGroup
 }
 
@@ -80,7 +79,11 @@ func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error)
 	s.params = len(c.Initial)
 	rec := *c.Record
 	rec.FrozenDigests = s.request.FrozenDigests
-	if s.greeting, err = rec.Encode(); err != nil {
+	g := greeting{Script: s.request.ForSites}
+	if g.Record, err = rec.Encode(); err != nil {
+		return err
+	}
+	if s.greeting, err = json.Marshal(g); err != nil {
 		return err
 	}
 	return s.claim(ctx, spec.Name)
@@ -99,7 +102,7 @@ func checkServable(spec *job.Spec, sites int) error {
 	return nil
 }
 
-// claim reserves the job's name, unless a stored job or another script has it.
+// claim reserves the job's name while the run makes calls, unless a stored job or another script has it.
 func (s *siteServer) claim(ctx context.Context, name string) error {
 	store, err := s.parent.Authority(ctx)
 	if err == nil {
@@ -112,7 +115,7 @@ func (s *siteServer) claim(ctx context.Context, name string) error {
 	case !errors.Is(err, admin.ErrNoJob) && !noStore:
 		return fmt.Errorf("checking that no job is named %q: %w", name, err)
 	}
-	s.release, err = sitelink.Claim(ctx, comm.Raw(s.parent.Control), name, func() { s.fail(nameServed(name)) })
+	err = sitelink.Claim(s.calls, comm.Raw(s.parent.Control), name, func() { s.fail(nameServed(name)) })
 	if errors.Is(err, sitelink.ErrNameTaken) {
 		return nameServed(name)
 	}
@@ -151,9 +154,6 @@ func (s *siteServer) close() {
 	s.reporter.Wait()
 	if s.hub != nil {
 		_ = s.hub.Close() // It fails only if the connection has ended.
-	}
-	if s.release != nil {
-		s.release()
 	}
 }
 

@@ -34,14 +34,14 @@ func (p *parent) joinScript(ctx context.Context, q *request) (err error) {
 	case !q.Attaches:
 		return errUsage.errorf("the server of job %q is tributary.run_server: upgrade the Python package at this site", q.Name)
 	}
-	link, greeting, err := sitelink.Join(ctx, sitelink.LinkOptions{Conn: p.Control, Job: q.Name, Site: p.name, Number: q.Client,
+	link, text, err := sitelink.Join(ctx, sitelink.LinkOptions{Conn: p.Control, Job: q.Name, Site: p.name, Number: q.Client,
 		Replace: q.Replace, Patience: p.Patience, OnWait: p.waiting})
 	if err != nil {
 		return linkError(q.Name, err)
 	}
 	s := &servedSite{parent: p, link: link}
 	defer func() { err = errors.Join(err, s.close()) }()
-	if err := s.open(ctx, q, greeting); err != nil {
+	if err := s.open(ctx, q, text); err != nil {
 		return fmt.Errorf("job %q: %w", q.Name, err)
 	}
 	link.Accept()
@@ -70,9 +70,14 @@ func linkError(name string, err error) error {
 }
 
 // open lets the parent compare its model with the job that the script's greeting describes.
-func (s *servedSite) open(ctx context.Context, q *request, greeting []byte) error {
+func (s *servedSite) open(ctx context.Context, q *request, text []byte) error {
 	p := s.parent
-	rec, err := job.DecodeRecord(greeting)
+	var g greeting
+	if err := json.Unmarshal(text, &g); err != nil {
+		return fmt.Errorf("the script has sent a malformed greeting: %w", err)
+	}
+	p.script = g.Script
+	rec, err := job.DecodeRecord(g.Record)
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,12 @@ type attachment struct {
 	Bytes int `json:"bytes"`
 }
 
+// greeting describes the job to a site that joins a script.
+type greeting struct {
+	Record json.RawMessage `json:"record"`
+	Script json.RawMessage `json:"script"` // It passes unchanged from the script's parent to the site's.
+}
+
 // methodFinal is the method of the last call to a site, which brings the final parameters.
 const methodFinal = "final"
 

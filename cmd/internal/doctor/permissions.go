@@ -84,6 +84,8 @@ func (c *checker) checkJob(ctx context.Context, r *report, reader client.Reader,
 	switch rec, err := reader.Record(ctx, job); {
 	case errors.Is(err, context.DeadlineExceeded):
 		r.add(warning, "job", job, "no answer, so workers will wait; check the name, and that an administrator has submitted the job and its servers run")
+	case errors.Is(err, wire.ErrScripted):
+		r.add(passed, "job", job, "its server is a script with tributary.run_server, which answers; join it with tributary.run_client")
 	case err != nil:
 		r.add(failure, "job", job, "%v", err)
 	default:

@@ -23,13 +23,13 @@ func IsServed(ctx context.Context, nc *nats.Conn, job string) bool {
 	return err == nil
 }
 
-// Claim reserves a job's name for this script until release is called, or returns [ErrNameTaken].
+// Claim reserves a job's name for this script until ctx ends, or returns [ErrNameTaken].
 //
 // Two scripts can both get the name if they start at the same time, or while one is cut off. So each repeats its claim,
 // and the one that has started later calls lost when it hears the other.
-func Claim(ctx context.Context, nc *nats.Conn, job string, lost func()) (release func(), err error) {
+func Claim(ctx context.Context, nc *nats.Conn, job string, lost func()) error {
 	if IsServed(ctx, nc, job) {
-		return nil, ErrNameTaken
+		return ErrNameTaken
 	}
 	own := fmt.Sprintf("%020d %016x", time.Now().UnixNano(), newNonce())
 	sub, err := nc.Subscribe(claimSubject(job), func(m *nats.Msg) {
@@ -40,23 +40,20 @@ func Claim(ctx context.Context, nc *nats.Conn, job string, lost func()) (release
 		}
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	quit := make(chan struct{})
 	go func() {
+		defer sub.Unsubscribe() // It fails only if the connection has ended.
 		ticker := time.NewTicker(2 * beatEvery)
 		defer ticker.Stop()
 		for {
 			_ = nc.Publish(claimSubject(job), []byte(own)) // It is repeated.
 			select {
 			case <-ticker.C:
-			case <-quit:
+			case <-ctx.Done():
 				return
 			}
 		}
 	}()
-	return func() {
-		close(quit)
-		_ = sub.Unsubscribe() // It fails only if the connection has ended.
-	}, nil
+	return nil
 }
