@@ -89,9 +89,10 @@ func TestQuotedScripts(t *testing.T) {
 	if !strings.HasSuffix(read(t, "../examples/pytorch/quickstart.py"), quickStart) {
 		t.Error("the README's script differs from examples/pytorch/quickstart.py")
 	}
+	federated := read(t, "../examples/federated/clinics.py") + read(t, "../examples/federated/own_server.py")
 	for _, block := range codeBlocks(read(t, "federated.md"), "python") {
-		if !strings.Contains(read(t, "../examples/federated/clinics.py"), block) {
-			t.Errorf("examples/federated/clinics.py lacks this code of federated.md:\n%s", block)
+		if !strings.Contains(federated, block) {
+			t.Errorf("the scripts in examples/federated lack this code of federated.md:\n%s", block)
 		}
 	}
 	tutorial := read(t, "tutorial.md")
