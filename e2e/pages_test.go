@@ -46,7 +46,7 @@ func TestPages(t *testing.T) {
 		}
 		var script strings.Builder
 		for _, m := range shell.FindAllStringSubmatch(string(text), -1) {
-			script.WriteString(m[1])
+			script.WriteString(strings.ReplaceAll(m[1], "make wheel && ", "")) // builtClone has done that.
 		}
 		if script.Len() == 0 {
 			continue
@@ -70,10 +70,10 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// builtClone copies the files of this tree and builds the programs there, once for all pages.
+// builtClone copies the files of this tree and builds the programs and the wheel there, once for all pages.
 func builtClone(t *testing.T) string {
 	dir := t.TempDir()
-	const script = `git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$0" && make -C "$0" build`
+	const script = `git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$0" && make -C "$0" build wheel`
 	cmd := exec.Command("bash", "-c", script, dir)
 	cmd.Dir = ".."
 	if out, err := cmd.CombinedOutput(); err != nil {
