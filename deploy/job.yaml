@@ -15,7 +15,7 @@
 #
 # What was tested: these commands ran on Kubernetes 1.34, with a numpy script and two nodes in namespaces of one machine.
 # After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
-# NOT tested: NFS, GPUs, PyTorch pods, and the spreading of the pods.
+# NOT tested: NFS, GPUs, PyTorch pods, the volume for /dev/shm, and the spreading of the pods.
 
 apiVersion: v1
 kind: Service
@@ -72,8 +72,10 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: shared-memory, mountPath: /dev/shm} # A DataLoader with num_workers needs more than the default of 64 MiB.
             - {name: keys, mountPath: /data/keys/broker}
             - {name: keys, mountPath: /data/keys/operator.creds, subPath: operator.creds}
       volumes:
         - {name: data, persistentVolumeClaim: {claimName: train}}
+        - {name: shared-memory, emptyDir: {medium: Memory}}
         - {name: keys, secret: {secretName: train-keys, defaultMode: 0440}}
