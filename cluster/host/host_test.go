@@ -71,7 +71,7 @@ func TestSuccessorIsToldTheBroker(t *testing.T) {
 	s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: 3, Broker: "x"}, nil, nil), s.now)
 	s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: 3}, (&ledger.Decision{N: 3, Kind: ledger.View}).Encode(), nil), s.now)
 	s.pass(2 * time.Second)
-	if leads := s.took(Lead); len(leads) != 1 || leads[0].Broker != "x" {
+	if leads := s.took(Lead); len(leads) != 1 || leads[0].Broker.Name != "x" {
 		t.Errorf("it runs for coordinator with %+v", leads)
 	}
 }

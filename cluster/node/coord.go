@@ -42,7 +42,7 @@ type coordDriver struct {
 	silent     time.Duration // the time since the previous coordinator's last heartbeat
 	versionsAt time.Duration // when askVersions last read the servers' leases
 
-	formerBroker string // see [coord.Config]
+	formerBroker wire.SharedBroker // see [coord.Config]
 }
 
 // maxJoins limits how many workers are registered concurrently. If a thousand workers joined at once and each wrote to

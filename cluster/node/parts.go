@@ -9,6 +9,7 @@ import (
 
 	"tributary/cluster/internal/ctl"
 	"tributary/cluster/node/metrics"
+	"tributary/comm/wire"
 )
 
 // These are the first and the longest backoff before a failed component of a job restarts.
@@ -58,7 +59,7 @@ var errDeposed = errors.New("another server coordinates the job")
 // keepCoordinator runs the job's coordinator, restarting it after failures, until ctx is done or another coordinator
 // takes over. silent is the time since the last heartbeat of the previous coordinator's server, and broker is the broker
 // that its last beacon has named.
-func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration, broker string) {
+func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration, broker wire.SharedBroker) {
 	ctx, deposed := context.WithCancel(ctx)
 	defer deposed()
 	d := newCoordDriver(r, metrics.New(r.pipe, r.report(), r.log))

@@ -57,6 +57,7 @@ var viewCases = []struct {
 	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
 	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},
 	{[]Kind{News}, RosterDigest{9, 4}, optional(RosterDigestOf), Header{Digest: 9, Nanos: 4}},
+	{[]Kind{News}, SharedBroker{"b", 2}, always(SharedBrokerOf), Header{Broker: "b", Count: 2}},
 	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},
 	{[]Kind{Piece}, FileRange{Offset: 2, FileSize: 3}, always(FileRangeOf), Header{At: 2, Hi: 3}},
 	{[]Kind{Received}, LocalReaders{"a b"}, always(LocalReadersOf), Header{Processes: "a b"}},

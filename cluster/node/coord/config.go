@@ -20,30 +20,30 @@ type Config struct {
 	Patience      round.StragglerPolicy // straggler policy for steps that are closed by decision
 	Cohorts       round.Cohorts         // how rounds sample clients; with zero Places, every step includes every rank
 	OnLoss        protocol.OnLoss
-	Needed        []int         // ranks without which no step closes, even where others may be missing
-	WorkerTimeout time.Duration // silence after which a worker counts as lost
-	StartTimeout  time.Duration // longest wait for workers before the first step
-	Spec          []byte        // the job as JSON, sent to workers that join
-	Amendments    int           // number of changes to that job; only the status reports it
-	Nonce         uint64        // identifies this process after an ambiguous compare-and-set
-	Secret        privacy.Key   // from which a private job samples its clients; it must never leave the process
-	Reached       uint64        // steps completed before this coordinator started; used only in messages
-	Node          string        // where this coordinator runs
-	Own           bool          // the workers are the user's own programs; affects only messages
-	Owners        []string      // the node of each shard when the job was submitted
-	Leader        string        // the node of the first coordinator; empty: Node
-	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
-	FormerBroker  string        // the previous coordinator's broker, if workers of other machines were using it
-	Servers       int           // maximum number of servers that hold shards; 0: all
-	Replace       time.Duration // silence after which a server counts as lost; 0: never
-	SaveAfter     time.Duration // training time without a regular checkpoint after which one is taken; 0: never
-	ExtraAfter    time.Duration // shortest time from any checkpoint to an extra one; 0: there are none
-	Unrepeatable  bool          // see [protocol.Plan]
-	Backups       bool          // every shard gets a backup, as far as the servers have room
-	Failover      time.Duration // with Backups, the silence after which a server's replicas are given up
-	Copies        bool          // a checkpoint is recorded when two servers have every part
-	Echo          bool          // it receives its own server's heartbeats, see [roster.Listener]
-	RestAfter     time.Duration // how long a stopped or halted job must have no work before it goes idle; 0: never
+	Needed        []int             // ranks without which no step closes, even where others may be missing
+	WorkerTimeout time.Duration     // silence after which a worker counts as lost
+	StartTimeout  time.Duration     // longest wait for workers before the first step
+	Spec          []byte            // the job as JSON, sent to workers that join
+	Amendments    int               // number of changes to that job; only the status reports it
+	Nonce         uint64            // identifies this process after an ambiguous compare-and-set
+	Secret        privacy.Key       // from which a private job samples its clients; it must never leave the process
+	Reached       uint64            // steps completed before this coordinator started; used only in messages
+	Node          string            // where this coordinator runs
+	Own           bool              // the workers are the user's own programs; affects only messages
+	Owners        []string          // the node of each shard when the job was submitted
+	Leader        string            // the node of the first coordinator; empty: Node
+	Silent        time.Duration     // time since the last heartbeat of the previous coordinator's server
+	FormerBroker  wire.SharedBroker // from the previous coordinator's last beacon
+	Servers       int               // maximum number of servers that hold shards; 0: all
+	Replace       time.Duration     // silence after which a server counts as lost; 0: never
+	SaveAfter     time.Duration     // training time without a regular checkpoint after which one is taken; 0: never
+	ExtraAfter    time.Duration     // shortest time from any checkpoint to an extra one; 0: there are none
+	Unrepeatable  bool              // see [protocol.Plan]
+	Backups       bool              // every shard gets a backup, as far as the servers have room
+	Failover      time.Duration     // with Backups, the silence after which a server's replicas are given up
+	Copies        bool              // a checkpoint is recorded when two servers have every part
+	Echo          bool              // it receives its own server's heartbeats, see [roster.Listener]
+	RestAfter     time.Duration     // how long a stopped or halted job must have no work before it goes idle; 0: never
 	// Takes returns the bytes of memory that a server needs to hold held of the job's shards. If it is nil, memory is
 	// not considered.
 	Takes func(held, shards int) int64

@@ -111,3 +111,56 @@ func TestRepairWaitsForALongStep(t *testing.T) {
 		t.Error("a worker that hangs keeps the shards without backups")
 	}
 }
+
+// withoutWorker returns a job like [returned] that lacks its third worker, and has been asked to spread its shards.
+func withoutWorker(t *testing.T) (*office, []roster.Beat) {
+	t.Helper()
+	o, both := returned(t)
+	o.c.cfg.Workers = 3
+	if o.askToSpread(10*time.Second, both...); o.c.stop.underway() {
+		t.Fatal("the job moves before the machine's worker has joined")
+	}
+	return o, both
+}
+
+func TestReturningWorkerGetsRanksBetweenSteps(t *testing.T) {
+	o, both := withoutWorker(t)
+	o.join("c", 3)
+	o.askToSpread(time.Second, both...)
+	o.promise()
+	for range 25 {
+		o.beat("c")
+		o.askToSpread(time.Second, both...)
+	}
+	if o.awaitsStep(4); o.c.holds("c") {
+		t.Fatal("the worker has taken a rank in the middle of a step")
+	}
+	if o.saved(4); !o.c.led.Has("ps-2") || !o.c.holds("c") {
+		t.Errorf("after the step, the shards are on %v, and the ranks with %s", o.c.led.Nodes(), names(o.c.led.Ranks))
+	}
+}
+
+func TestRanksOfALostWorkerDoNotWaitForAMove(t *testing.T) {
+	o, both := withoutWorker(t)
+	o.join("c", 3)
+	o.askToSpread(time.Second, both...)
+	if o.leave("b"); o.c.holds("b") || !o.c.holds("c") {
+		t.Errorf("the ranks are with %s", names(o.c.led.Ranks))
+	}
+}
+
+func TestMoveAndRanksWaitForEachOtherWithinLimits(t *testing.T) {
+	o, both := withoutWorker(t)
+	if o.askToSpread(spreadPatience, both...); !o.c.stop.underway() {
+		t.Error("the move still waits for a worker")
+	}
+	o, both = withoutWorker(t)
+	o.join("c", 3)
+	for range spreadValidFor / time.Second {
+		o.beat("c")
+		o.serve(time.Second, both...)
+	}
+	if !o.c.holds("c") {
+		t.Error("the worker still waits for a move that nobody asks for")
+	}
+}

@@ -51,12 +51,28 @@ func (ws *workerSet) mayBeMoving(uplink wire.Uplink, seen, now time.Duration) bo
 	return uplink.Remote && !works && now-seen <= brokerMove
 }
 
-// sharedBroker returns the coordinator's broker if a live worker uses it from another machine, or else "". If that broker
-// and the coordinator fail together, the next coordinator must wait for the worker.
-func (ws *workerSet) sharedBroker() string {
+// sharedBroker describes the coordinator's broker if a live worker uses it from another machine. If that broker and the
+// coordinator fail together, the next coordinator must wait for the worker.
+func (ws *workerSet) sharedBroker() wire.SharedBroker {
 	shared := wire.Uplink{Broker: ws.brokers.own, Remote: true}
-	if slices.ContainsFunc(ws.order, func(w *worker) bool { return w.alive && w.uplink == shared }) {
-		return shared.Broker
+	if !slices.ContainsFunc(ws.order, func(w *worker) bool { return w.alive && w.uplink == shared }) {
+		return wire.SharedBroker{}
 	}
-	return ""
+	return wire.SharedBroker{Name: shared.Broker, Remote: ws.countRemote()}
+}
+
+// countRemote returns the number of live workers whose broker is on another machine.
+func (ws *workerSet) countRemote() (count int) {
+	for _, w := range ws.order {
+		if w.alive && w.uplink.Remote {
+			count++
+		}
+	}
+	return count
+}
+
+// awaitsMovers reports whether workers that this coordinator has not heard may still be leaving its predecessor's broker.
+func (ws *workerSet) awaitsMovers(now time.Duration) bool {
+	former := ws.cfg.FormerBroker
+	return ws.countRemote() < former.Remote && ws.mayBeMoving(wire.Uplink{Broker: former.Name, Remote: true}, ws.vacantSince, now)
 }

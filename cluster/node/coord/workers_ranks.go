@@ -22,6 +22,19 @@ func (ws *workerSet) orphans(alive []ledger.Member) bool {
 	return ws.led.View == 0 || slices.ContainsFunc(ws.led.Ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) })
 }
 
+// allServed reports whether every rank has a live worker. It is cheaper than [workerSet.orphans].
+func (ws *workerSet) allServed() bool {
+	return !slices.ContainsFunc(ws.led.Ranks, func(m ledger.Member) bool {
+		w := ws.byName[m.Worker]
+		return w == nil || !w.alive || !w.ready || w.inc != m.Incarnation
+	})
+}
+
+// lacksWorker reports whether the job has fewer workers than at its start, and none that waits for ranks.
+func (ws *workerSet) lacksWorker() bool {
+	return ws.viewed == ws.moves && len(ws.alive()) < ws.cfg.Workers
+}
+
 // duePrivateView returns the decision that reassigns the ranks of lost workers in the open private round, or nil.
 func (ws *workerSet) duePrivateView(alive []ledger.Member) *ledger.Decision {
 	if ws.led.Open && len(alive) > 0 {
