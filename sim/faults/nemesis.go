@@ -24,7 +24,7 @@ func (w *world) begin() {
 	w.silenceBrokers()
 	w.beginStudy()
 	w.every(f.CoordRestart, func() { w.leader().restartCoord() })
-	w.every(w.plan.Moves.Rebalance, func() { w.ask(w.drawRebalance().request) })
+	w.every(w.plan.Moves.Rebalance, func() { w.ask(w.drawMove()) })
 	w.every(f.Full, w.fill)
 	w.every(w.plan.Backups.Sever, w.severStreams)
 	if f.Unfit > 0 {

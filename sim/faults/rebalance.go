@@ -35,3 +35,16 @@ func (r *rebalance) request(c *coord.Coordinator, now time.Duration) []coord.Out
 	r.returned = len(c.Ledger().Owners) == r.shards || err != nil
 	return outs
 }
+
+// drawMove returns a single request to move the job. In every other seed, a rebalance is that of a launcher. It waits for
+// the workers, so it never occurs together with an operator, who holds workers back until the job has settled.
+func (w *world) drawMove() func(*coord.Coordinator, time.Duration) []coord.Out {
+	r := w.drawRebalance()
+	if r.shards > 0 || w.plan.Seed%2 == 0 || w.plan.Operator.Commands > 0 {
+		return r.request
+	}
+	return func(c *coord.Coordinator, now time.Duration) []coord.Out {
+		outs, _, _ := c.RequestRebalanceAfterStep(now) // The launcher ignores a refusal too.
+		return outs
+	}
+}

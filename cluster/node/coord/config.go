@@ -44,6 +44,8 @@ type Config struct {
 	Copies        bool              // a checkpoint is recorded when two servers have every part
 	Echo          bool              // it receives its own server's heartbeats, see [roster.Listener]
 	RestAfter     time.Duration     // how long a stopped or halted job must have no work before it goes idle; 0: never
+	// RepairPatience is how long new backups wait for the step of workers that are alive; 0: 30 minutes.
+	RepairPatience time.Duration
 	// Takes returns the bytes of memory that a server needs to hold held of the job's shards. If it is nil, memory is
 	// not considered.
 	Takes func(held, shards int) int64

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -31,6 +32,7 @@ type core struct {
 
 func newCore(cfg Config, now time.Duration) core {
 	cfg.Phases = max(1, cfg.Phases)
+	cfg.RepairPatience = cmp.Or(cfg.RepairPatience, repairPatience)
 	c := core{cfg: cfg, awake: now, started: now, vacantSince: now - cfg.Silent, listener: roster.NewListener(cfg.Echo, now)}
 	c.led.Keep = cfg.Checkpoints
 	c.led.Recent = cfg.Recent()
