@@ -11,6 +11,32 @@ import (
 	"tributary/worker"
 )
 
+// Only the first updates of arrays without names are searched for tiny values.
+func TestTinyValues(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		after int // the updates without tiny values that come first
+		tiny  float32
+		count int // of 200 values
+		warns bool
+	}{{"0", 0, 1e-15, 3, true}, {"0", 3, -1e-15, 3, true}, {"0", 4, 1e-15, 3, false}, {"0", 0, 1e-15, 2, false},
+		{"0", 0, 0, 200, false}, {"0", 0, 1e-9, 200, false}, {"weight", 0, 1e-15, 200, false}} {
+		spec := must(jobfile.Parse([]byte("data: local\nfederated: {clients: 3}\nmodel: {kind: tensors, tensors: [{name: '" + c.name + "', shape: [200]}]}")))
+		var warnings []string
+		check := worker.NewRoundingCheck(spec, must(plan.CompileAlone(job.NewRecord(spec, nil))).Layout, func(text string) { warnings = append(warnings, text) })
+		for update := range 6 {
+			x := fedopt.Round[float32]{X: make([]float32, 200), Delta: make([]float32, 200)}
+			for i := 0; i < c.count && update >= c.after; i++ {
+				x.Delta[i] = c.tiny
+			}
+			check.Check(0, 100, &x)
+		}
+		if (len(warnings) == 1) != c.warns || len(warnings) > 1 || check.Active() {
+			t.Errorf("%+v: got %q", c, warnings)
+		}
+	}
+}
+
 func TestRoundingCheck(t *testing.T) {
 	const file = "data: local\nfederated: {clients: 3}\nmodel: {kind: tensors, tensors: " +
 		"[{name: large, shape: [1]}, {name: small, shape: [1]}, {name: mean, shape: [1], buffer: true}]}"

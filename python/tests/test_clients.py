@@ -27,7 +27,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 
 def federated(clients, rounds, **more):
     """Every round waits for all clients, as in a simulation."""
-    return {"clients": clients, "min_available_nodes": clients, "rounds": rounds, **more}
+    return {"clients": clients, "min_available_nodes": clients, "rounds": rounds, "fraction_evaluate": 0, **more}
 
 
 def in_thread(function, *args, **options):

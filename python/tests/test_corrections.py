@@ -28,7 +28,8 @@ MOMENTUM = dict(aggregate={"hyper": {"momentum": 0.9}})
 
 
 def simulate(strategy, make_client=clients(), rounds=4, **more):
-    return tributary.simulate(make_client, strategy=strategy, federated={"clients": CLIENTS, "rounds": rounds, "fraction_train": 0.75}, **more)
+    federated = {"clients": CLIENTS, "rounds": rounds, "fraction_train": 0.75, "fraction_evaluate": 0}
+    return tributary.simulate(make_client, strategy=strategy, federated=federated, **more)
 
 
 @unittest.skipUnless(HAS_HOOKS, "this torch has no hooks on optimizers")

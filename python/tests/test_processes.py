@@ -151,12 +151,13 @@ class Copies(Scripts):
 
             class Config:
                 scale = 1
+                lambda_ = 1
 
             def update(number, server_round, default=MISSING):
                 import lazy
                 assert default is MISSING and library.setting == "imported" and connection is None
                 with lock:
-                    return rate * partitions[number] * Config.scale * lazy.factor
+                    return rate * partitions[number] * Config.scale * Config.lambda_ * lazy.factor
         """)
         write("lazy.py", "factor = 1")
         write("checkout/library.py", 'import logging\nlogging.getLogger("study").setLevel(logging.ERROR)\nsetting = "imported"')
@@ -170,7 +171,8 @@ class Copies(Scripts):
 
             task.rate = 2
             task.partitions.update({0: 3, 1: 3, 2: 3})
-            task.Config.scale = 5
+            task.Config.scale = 2.5
+            task.Config.lambda_ = 2
             task.connection = threading.Lock()
             lazy.factor = 7
             library.setting = "set by the script"
@@ -225,20 +227,49 @@ class Copies(Scripts):
 
     def test_variables_that_differ_between_processes_get_a_warning(self):
         self.script("""
-            calls, rate = {}, [1]
+            import argparse
+            own, rate, rng, args = {}, [1], np.random.default_rng(0), argparse.Namespace(lr=1.0, best=0)
 
-            def counting(number, server_round):
-                calls[number] = calls.get(number, 0) + 1
-                return calls[number]
+            def personal(number, server_round):
+                own[number] = own.get(number, np.zeros(3)) + server_round
 
             class Decay:
                 def after_round(self, round, arrays, metrics):
                     rate[0] /= 2
 
-            for update, hooks in (counting, None), (lambda *_: rate[0], Decay()):
-                simulate(update, hooks=hooks, processes=1)
-                test.assertRegex(said.pop(), "^client 0 in round 2: .* differ by 50 %, so the result depends on processes=")
+            def evaluate(round, arrays):
+                args.best += 1.0
+                args.lr /= 2
+
+            for update, options, want in (
+                (personal, {}, r"^client 0 in round 2: fit has changed the variable own\\[0\\], .* depend on processes="),
+                (lambda *_: rng.random(), {}, "^client 1 in round 1: fit has changed the variable rng,"),
+                (lambda *_: rate[0], {"hooks": Decay()}, r"^after_round has changed the variable rate\\[0\\] in round 1, .* processes="),
+                (lambda *_: args.lr, {"evaluate": evaluate}, "^evaluate= has changed the variable args.lr in round 1"),
+            ):
+                simulate(update, processes=1, **options)
+                test.assertRegex(said.pop(), want)
                 test.assertEqual(said, [])
+        """)
+
+    def test_no_check_calls_fit_and_caches_and_counters_get_no_warning(self):
+        self.script("""
+            calls, cache, history = [0], {}, []
+
+            def data(name):
+                calls[0] += 1
+                return cache.setdefault(name, np.ones(3))
+
+            def update(number, server_round):
+                assert first(f"{number} {server_round}"), "a call is repeated"
+                return data(number).sum()
+
+            class Log:
+                def after_round(self, round, arrays, metrics):
+                    history.append(arrays[0].sum())
+
+            simulate(update, processes=1, hooks=Log(), evaluate=lambda *_: data("test").sum())
+            test.assertEqual(said, [])
         """)
 
 

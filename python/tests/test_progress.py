@@ -60,7 +60,7 @@ class InFolder(unittest.TestCase):
         self.dir = pathlib.Path(self.stack.enter_context(tempfile.TemporaryDirectory())) / "run"
 
     def simulate(self, rounds=3, **more):
-        return tributary.simulate(Client, federated={"clients": 2, "rounds": rounds, **more.pop("federated", {})}, dir=self.dir, resume=True, **more)
+        return tributary.simulate(Client, federated={"clients": 2, "rounds": rounds, "fraction_evaluate": 0, **more.pop("federated", {})}, dir=self.dir, resume=True, **more)
 
 
 class Line(InFolder):
@@ -180,7 +180,7 @@ class RealTerminal(InFolder):
     def test_a_terminal_without_a_size(self):
         script = (
             "import sys, tributary, test_progress as t; t.progress.QUIET_SECONDS = t.progress.REDRAW_SECONDS = 0; "
-            "tributary.simulate(t.Client, federated={'clients': 2, 'rounds': 13}, dir=sys.argv[1])"
+            "tributary.simulate(t.Client, federated={'clients': 2, 'rounds': 13, 'fraction_evaluate': 0}, dir=sys.argv[1])"
         )
         ours, theirs = pty.openpty()
         self.addCleanup(os.close, ours)

@@ -22,7 +22,7 @@ from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PS = os.path.abspath(PS)
-SMALL = {"clients": 4, "rounds": 3}
+SMALL = {"clients": 4, "rounds": 3, "fraction_evaluate": 0}
 
 
 def changed(change):

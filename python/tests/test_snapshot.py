@@ -34,6 +34,9 @@ class Buffers(InFolder):
         self.assertEqual((got[0][1][0, 3], got[0][101][0]), (7, 7))
         self.assertNotEqual(data[0, 3], 7)
 
+    def test_a_module_of_torch_with_a_class_of_its_own(self):
+        self.assertIs(copied([torch.backends.cudnn])[0][0], torch.backends.cudnn)
+
     def test_small_and_unusual_tensors(self):
         small = torch.arange(6.0)
         parts = [small, small[2:], torch.empty(0), torch.ones(9000, dtype=torch.bfloat16), torch.ones(3, dtype=torch.bool), torch.eye(3).to_sparse()]

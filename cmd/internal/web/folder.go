@@ -64,6 +64,12 @@ func (f *folder) small(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, maxSmall))
 }
 
+// hooks describes the user's hooks of a simulated run. It returns the zero value for a run without any.
+func (f *folder) hooks() rundir.Hooks {
+	file, _ := f.small(rundir.HooksFile) // A missing file describes no hooks.
+	return rundir.ParseHooks(file)
+}
+
 // jobSource returns the name of the file that describes the run's job.
 func (f *folder) jobSource() string {
 	if f.launched {

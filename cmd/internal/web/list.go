@@ -56,6 +56,7 @@ func (s *Server) list(ctx context.Context) []row {
 	rows := make([]row, len(found))
 	inParallel(len(found), func(i int) { rows[i] = s.rowOf(found[i]) })
 	s.jobFiles.dropUnused()
+	s.hookFiles.dropUnused()
 	s.lastRounds.dropUnused()
 	addFields(rows)
 	addGroups(rows)
@@ -73,6 +74,7 @@ func (s *Server) rowOf(f *folder) row {
 		file, _ := f.jobFile() // A file that cannot be read counts as damaged.
 		return parseSettings(file)
 	})
+	settings = settings.withHooks(s.hookFiles.get(f, rundir.HooksFile, f.hooks))
 	r := row{ID: f.id, State: e.State, Level: levels[e.State], Accuracy: e.Value(measure.Accuracy), TestLoss: e.Value(measure.TestLoss),
 		Measures: e.AllMeasures(), Step: e.Step, Seconds: e.Seconds, Time: e.time, Curves: e.Step > 0, Rounds: e.rounds || settings.rounds,
 		folder: f, settings: &settings}

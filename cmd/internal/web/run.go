@@ -206,6 +206,9 @@ func readSpec(f *folder) *job.Spec {
 			return &job.Spec{}
 		}
 	}
+	if hooks := f.hooks(); hooks.Aggregates() {
+		s.Strategy = hooks.Strategy(s.Strategy)
+	}
 	return s
 }
 

@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tributary/cmd/internal/rundir"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/watch"
@@ -41,6 +42,7 @@ type Server struct {
 	rowsAt  time.Time
 
 	jobFiles   fileCache[settings]
+	hookFiles  fileCache[rundir.Hooks]
 	lastRounds fileCache[[]measure.Value]
 	traces     traceCache
 

@@ -27,6 +27,7 @@ const (
 type settings struct {
 	fields     map[string]string // by dotted path
 	experiment string            // a digest of all fields but seed and name
+	strategy   string            // the strategy of a federated job, whatever its hooks do
 	rounds     bool              // The job counts rounds instead of steps.
 	measures   []measure.Measure // what an evaluation of the job's model reports
 }
@@ -41,7 +42,7 @@ func parseSettings(file []byte) settings {
 	if st, err := fedopt.Find(cmp.Or(spec.Strategy, "FedAvg")); err == nil && spec.IsFederated() {
 		fields["strategy"] = st.Name
 	}
-	s := settings{fields: map[string]string{}, rounds: countsRounds(spec), measures: spec.Measures()}
+	s := settings{fields: map[string]string{}, strategy: fields["strategy"], rounds: countsRounds(spec), measures: spec.Measures()}
 	digest := sha256.New()
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
 		if path != "seed" && path != "name" {
@@ -52,6 +53,22 @@ func parseSettings(file []byte) settings {
 		}
 	}
 	s.experiment = string(digest.Sum(nil))
+	return s
+}
+
+// withHooks returns the settings of a run with the user's hooks. Their class is the run's strategy if they aggregate,
+// and otherwise a field of its own.
+func (s settings) withHooks(h rundir.Hooks) settings {
+	if h.Class == "" || s.fields == nil {
+		return s
+	}
+	path, value := "hooks", h.Class
+	if h.Aggregates() {
+		path, value = "strategy", h.Strategy(s.strategy)
+	}
+	s.fields = maps.Clone(s.fields)
+	s.fields[path] = shortened(value)
+	s.experiment += fmt.Sprintf("%q %q", path, value)
 	return s
 }
 
@@ -120,11 +137,10 @@ var strategyFields = sync.OnceValue(func() map[string]map[string]string {
 
 // isImplied reports whether the job's strategy alone would give a field its value.
 func (s *settings) isImplied(path string) bool {
-	strategy := s.fields["strategy"]
-	if strategy == "" || path == "strategy" {
+	if s.strategy == "" || path == "strategy" {
 		return false
 	}
-	value, ok := strategyFields()[strategy][path]
+	value, ok := strategyFields()[s.strategy][path]
 	return ok && value == s.fields[path]
 }
 

@@ -76,6 +76,34 @@ func TestGroups(t *testing.T) {
 	}
 }
 
+// Runs with the same job and other hooks are different experiments.
+func TestHooksLabelRuns(t *testing.T) {
+	dir := t.TempDir()
+	median := rundir.Hooks{Class: "Median", Methods: []string{"aggregate"}}
+	for name, run := range map[string]struct {
+		job   string
+		hooks rundir.Hooks
+	}{
+		"plain": {job: "seed: 1"}, "median-1": {"seed: 1", median}, "median-2": {"seed: 2", median},
+		"adam": {"seed: 1, strategy: FedAdam", median}, "early": {"seed: 3", rundir.Hooks{Class: "Early", Methods: []string{"after_round"}}},
+	} {
+		write(t, dir, name+"/job.yaml", jobFile(t, "federated: {}, "+run.job))
+		if err := rundir.NoteHooks(filepath.Join(dir, name), run.hooks); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := map[string]string{}
+	for _, r := range (&Server{Folders: []string{dir}}).list(t.Context()) {
+		delete(r.Fields, "seed")
+		got[r.ID] = fmt.Sprint(r.Fields, r.Group != "")
+	}
+	want := map[string]string{"plain": "map[strategy:FedAvg] false", "median-1": "map[strategy:Median] true", "median-2": "map[strategy:Median] true",
+		"adam": "map[strategy:Median + FedAdam] false", "early": "map[hooks:Early strategy:FedAvg] false"}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %q", got)
+	}
+}
+
 // No field that a strategy expands to gets a column, unless a user has set it.
 func TestFieldsOfStrategies(t *testing.T) {
 	jobs := map[string]string{"none": jobFile(t, "federated: {}"), "damaged": "{"}

@@ -51,10 +51,6 @@ class Lane(Calls):
         """Returns a lane whose results stay in this process."""
         return cls(arrays, given, np.empty_like(given), shift, None if shift is None else np.empty_like(given))
 
-    def scratch(self) -> "Lane":
-        """Returns a lane for the same call, whose results do not reach the Go worker."""
-        return Lane.apart(self.arrays, self.given, self.shift)
-
     def invoke(self, client: Any, call: dict) -> Any:
         """Calls the client's method, with the correction of its steps that the call asks for."""
         asked = call.get("correction")

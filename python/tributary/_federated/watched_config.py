@@ -1,4 +1,4 @@
-"""Notices whether a client's `fit` reads the coefficient of FedProx, which only its own loop can apply."""
+"""Notices which keys of its config a client reads, such as the coefficient of FedProx, which only it can apply."""
 
 import sys
 from typing import Any, Iterator
@@ -7,37 +7,48 @@ KEY = "proximal_mu"
 
 
 class WatchedConfig(dict):
-    """A config that knows whether `KEY` may have been read. A copy or a loop over its values counts as a read."""
+    """A config that knows which keys were asked for, in `asked`. A copy of the config asks for all of them."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.was_read = False
+        self.asked: set = set()
+        self._was_listed = False
         if yaml := sys.modules.get("yaml.representer"):  # PyYAML takes only the exact class dict for a mapping.
             for representer in (yaml.SafeRepresenter, yaml.Representer):
                 representer.add_representer(WatchedConfig, representer.represent_dict)
 
+    @property
+    def was_read(self) -> bool:
+        """Whether `KEY` may have been read. A loop over the values counts as a read."""
+        return self._was_listed or KEY in self.asked
+
+    def __contains__(self, key: Any) -> bool:
+        if not (found := super().__contains__(key)):  # The client then takes its default, and reads nothing.
+            self.asked.add(key)
+        return found
+
     def __getitem__(self, key: Any) -> Any:
-        self.was_read |= key == KEY
+        self.asked.add(key)
         return super().__getitem__(key)
 
     def get(self, key: Any, *default: Any) -> Any:
-        self.was_read |= key == KEY
+        self.asked.add(key)
         return super().get(key, *default)
 
     def pop(self, key: Any, *default: Any) -> Any:
-        self.was_read |= key == KEY
+        self.asked.add(key)
         return super().pop(key, *default)
 
     def setdefault(self, key: Any, *default: Any) -> Any:
-        self.was_read |= key == KEY
+        self.asked.add(key)
         return super().setdefault(key, *default)
 
     def items(self) -> Any:
-        self.was_read = True
+        self._was_listed = True
         return super().items()
 
     def values(self) -> Any:
-        self.was_read = True
+        self._was_listed = True
         return super().values()
 
     def __iter__(self) -> Iterator:  # With this method, dict(config), copy() and **config go through __getitem__.

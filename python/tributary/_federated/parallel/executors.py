@@ -37,11 +37,6 @@ _here = _ThisProcess()
 os.register_at_fork(after_in_child=lambda: vars(_here).update(vars(_ThisProcess())))
 
 
-def one_call_at_a_time() -> threading.Lock:
-    """Returns the lock that a task holds while it calls a client in this process."""
-    return _here.lock
-
-
 @dataclasses.dataclass(repr=False)
 class Task:
     """A call with all that it needs. The snapshot is sent only after a process has answered that it lacks it."""

@@ -4,20 +4,17 @@ import contextlib
 import dataclasses
 import io
 import logging
-import math
 import pickle
 import traceback
 from typing import Any, Iterator, Optional
 
 import cloudpickle
-import numpy as np
 
 from ...errors import Invalid, TributaryError
 from ..clients import Clients
 from ..hooks import ClientResult
 from ..lanes import Lane
 from ..state_files import CallState
-from .settings import torch_threads
 
 
 class ClientTraceback(Exception):
@@ -26,15 +23,13 @@ class ClientTraceback(Exception):
 
 @dataclasses.dataclass
 class Outcome:
-    """What a call has given. A call with the entry `twice` is repeated, and `change` says how its update differed."""
+    """What a call has given."""
 
     answer: dict = dataclasses.field(default_factory=dict)
     result: Optional[ClientResult] = None
     error: Optional[BaseException] = None
     traceback: str = ""
     records: list[dict] = dataclasses.field(default_factory=list)
-    change: float = 0.0
-    threads: Optional[int] = None
 
     @classmethod
     def of_error(cls, error: BaseException) -> "Outcome":
@@ -51,33 +46,9 @@ class Outcome:
 def run_call(clients: Clients, lane: Lane, call: dict, state: CallState) -> Outcome:
     """Answers a call."""
     try:
-        outcome = Outcome(*clients.answer(lane, call, state), threads=torch_threads())
+        return Outcome(*clients.answer(lane, call, state))
     except BaseException as e:
         return Outcome.of_error(e)
-    if call.get("twice"):
-        try:
-            outcome.change = repeat_call(clients, lane, call, state)
-        except Exception:
-            outcome.change = math.inf
-    return outcome
-
-
-def repeat_call(clients: Clients, lane: Lane, call: dict, state: CallState) -> float:
-    """Repeats a call of `fit` without keeping anything. Returns the change of the result, relative to the update."""
-    scratch = lane.scratch()
-    disabled = logging.root.manager.disable
-    logging.disable(logging.CRITICAL)  # The first call has logged the same.
-    try:
-        clients.answer(scratch, {**call, "compare": False}, state.for_repeat())
-    finally:
-        logging.disable(disabled)
-    if np.array_equal(scratch.trained, lane.trained):
-        return 0.0
-    return _distance(scratch.trained, lane.trained) / (_distance(lane.trained, lane.given) or 1.0)
-
-
-def _distance(x: np.ndarray, y: np.ndarray) -> float:
-    return float(np.linalg.norm(np.subtract(x, y, dtype=np.float64)))
 
 
 def unloadable(error: Exception, argument: str) -> Outcome:

@@ -6,12 +6,13 @@ import importlib.machinery
 import json
 import pathlib
 import sys
-import sysconfig
 import types
 import urllib.parse
 from typing import Any, Iterator, Optional
 
 import cloudpickle
+
+from ..checks.own_code import file_of, is_pythons, words_in
 
 EXTENSIONS = tuple(importlib.machinery.EXTENSION_SUFFIXES)
 
@@ -23,7 +24,7 @@ class OwnModules:
     """
 
     def __init__(self) -> None:
-        files = {name: _file_of(module) for name, module in list(sys.modules.items())}
+        files = {name: file_of(module) for name, module in list(sys.modules.items())}
         compiled = {_package(name) for name, file in files.items() if file.endswith(EXTENSIONS)}
         excluded = {"__main__", "__mp_main__", "tributary", "cloudpickle", *compiled}
         excluded |= cloudpickle.cloudpickle.list_registry_pickle_by_value()  # They travel as the script does.
@@ -46,7 +47,8 @@ class OwnModules:
             yield module, name, value
             if isinstance(value, type) and value.__module__ == module.__name__ and not issubclass(value, enum.Enum):
                 for attribute, inner in list(vars(value).items()):
-                    if not attribute.endswith("_") and not hasattr(inner, "__get__") and type(inner) is not object:
+                    is_reserved = attribute.startswith("_") and attribute.endswith("_")
+                    if not is_reserved and not hasattr(inner, "__get__") and type(inner) is not object:
                         yield value, attribute, inner
 
     def _comes_from_import(self, name: str, value: Any) -> bool:
@@ -58,16 +60,16 @@ class OwnModules:
         return is_library and getattr(sys.modules.get(home), "__dict__", {}).get(name, self) is value
 
     def _is_installed(self, file: str) -> bool:
-        if _is_pythons(file):
+        if is_pythons(file):
             return True
         path = pathlib.Path(file).resolve()
         project = next((folder for folder in path.parents if folder in self._projects), None)
-        return _is_pythons(str(path)) or (project is not None and project not in self._script_folders)
+        return is_pythons(str(path)) or (project is not None and project not in self._script_folders)
 
     @functools.cached_property
     def _script_folders(self) -> list[pathlib.Path]:
         """The folders that contain the script. A notebook, or a test under pytest, is in the working directory."""
-        is_own = self._script and not _is_pythons(self._script)
+        is_own = self._script and not is_pythons(self._script)
         return list(pathlib.Path(self._script if is_own else "notebook").resolve().parents)
 
     @functools.cached_property
@@ -84,16 +86,10 @@ class OwnModules:
         return folders
 
 
-def words_in(code: types.CodeType) -> set[str]:
-    """Returns the names that code uses, with the dotted names of imports split."""
-    words = {word for name in code.co_names for word in name.split(".")}
-    return words.union(*(words_in(inner) for inner in code.co_consts if isinstance(inner, types.CodeType)))
-
-
 def words_of_module(module: types.ModuleType) -> set[str]:
     """Returns the names that a module's code uses, also inside functions."""
     try:
-        return words_in(compile(pathlib.Path(_file_of(module)).read_bytes(), module.__name__, "exec"))
+        return words_in(compile(pathlib.Path(file_of(module)).read_bytes(), module.__name__, "exec"))
     except (OSError, SyntaxError):  # The file has changed since its import.
         return set()
 
@@ -108,22 +104,5 @@ def _editable_source(project: Any) -> Optional[pathlib.Path]:
     return pathlib.Path(urllib.parse.unquote(urllib.parse.urlparse(origin["url"]).path)).resolve()
 
 
-def _file_of(module: Any) -> str:
-    try:
-        file = object.__getattribute__(module, "__dict__").get("__file__")  # A lazy module must not be imported.
-    except AttributeError:
-        return ""
-    return file if isinstance(file, str) else ""
-
-
 def _package(name: str) -> str:
     return name.partition(".")[0]
-
-
-@functools.lru_cache(maxsize=None)
-def _standard_library() -> str:
-    return sysconfig.get_path("stdlib") + "/"
-
-
-def _is_pythons(file: str) -> bool:
-    return "/site-packages/" in file or "/dist-packages/" in file or file.startswith(_standard_library())

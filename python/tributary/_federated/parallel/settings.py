@@ -5,7 +5,7 @@ import dataclasses
 import functools
 import sys
 import warnings
-from typing import Any, Iterator, Optional
+from typing import Any, Optional
 
 import numpy as np
 
@@ -75,21 +75,6 @@ class Settings:
             torch.set_default_device(self.default_device)
         if self.uses_cuda and torch.cuda.is_available():
             torch.cuda.init()  # Only then can the first make_client be seeded on the GPU.
-
-
-def torch_threads() -> Optional[int]:
-    """Returns the number of threads that torch uses, or None without torch."""
-    return sys.modules["torch"].get_num_threads() if "torch" in sys.modules else None
-
-
-@contextlib.contextmanager
-def with_torch_threads(count: Optional[int]) -> Iterator[None]:
-    """Lets torch use the given number of threads within the block."""
-    with contextlib.ExitStack() as stack:
-        if count and torch_threads() not in (None, count):
-            stack.callback(_find("set_num_threads"), torch_threads())
-            _find("set_num_threads")(count)
-        yield
 
 
 def _find(path: str) -> Any:

@@ -19,8 +19,9 @@ import cloudpickle
 import numpy as np
 
 from ...errors import Invalid
+from ..checks.own_code import words_in
 from .buffers import Buffers, is_storage
-from .own_modules import OwnModules, words_in, words_of_module
+from .own_modules import OwnModules, words_of_module
 from .settings import Settings
 
 log = logging.getLogger("tributary")
@@ -136,6 +137,8 @@ class _BasePickler(cloudpickle.Pickler):
     def reducer_override(self, x: Any) -> Any:
         if id(x) in self._generators:
             return _variable, self._generators[id(x)]
+        if isinstance(x, types.ModuleType) and type(x) is not types.ModuleType and sys.modules.get(x.__name__) is x:
+            return importlib.import_module, (x.__name__,)  # as torch.backends.cudnn, which cloudpickle refuses
         if isinstance(x, CACHED_FUNCTION) and (x.__module__ == "__main__" or "<locals>" in x.__qualname__):
             return _cached, (x.__wrapped__, x.cache_parameters())
         return super().reducer_override(x)

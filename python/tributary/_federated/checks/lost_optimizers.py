@@ -1,9 +1,10 @@
-"""Notices that a node's optimizer loses its state between rounds, or shares it with other nodes."""
+"""Notices that the optimizer of a client or a node loses its state between rounds, or shares it with other nodes."""
 
 import contextlib
 import dataclasses
 import functools
 import logging
+import numbers
 import sys
 import weakref
 from typing import Any, Callable, Iterator
@@ -29,12 +30,13 @@ class _Use:
 
 
 class OptimizerWatch:
-    """Watches the steps of torch's optimizers during the calls of nodes, and warns once. It changes no result."""
+    """Watches the steps of torch's optimizers during calls of `fit`. It changes no result."""
 
     def __init__(self) -> None:
         self._rounds: set[int] = set()
         self._empty_rounds: set[int] = set()  # those after the first in which a new optimizer took a single step
         self._left: weakref.WeakKeyDictionary[Any, tuple[int, Versions]] = weakref.WeakKeyDictionary()  # with the node
+        self._filled: dict[int, list[weakref.ref]] = {}  # by client: the optimizers that its last call left with state
         self._warned = False
 
     def __reduce__(self) -> tuple:
@@ -42,13 +44,42 @@ class OptimizerWatch:
 
     @contextlib.contextmanager
     def watching(self, node: int, number: int) -> Iterator[None]:
-        """Surrounds the call of a node's `fit` in the round with the given number."""
+        """Surrounds the call of a node's `fit` in the round with the given number, and warns once."""
         torch = sys.modules.get("torch")
         if len(self._rounds) < ROUNDS:
             self._rounds.add(number)
         if torch is None or self._warned or number not in self._rounds:
             yield
             return
+        with self._uses(torch, node) as uses:
+            yield
+        for use in uses.values():
+            self._judge(use, node, number)
+        uses.clear()
+
+    @contextlib.contextmanager
+    def restarted(self, client: int, built: list[Any]) -> Iterator[list[str]]:
+        """Surrounds a call of a client for which `make_client` has built the given optimizers.
+
+        The list then names those that began empty and hold state, although the client's last call had filled others.
+        """
+        names: list[str] = []
+        empty = [x for x in built if not _state_tensors(x)]
+        if not empty:
+            yield names
+            return
+        with self._uses(sys.modules["torch"], client) as uses:
+            yield names
+        # fit may have loaded a state before the first step.
+        filled = [x for x in empty if _state_tensors(x) and (id(x) not in uses or uses[id(x)].began_empty)]
+        if earlier := [ref() for ref in self._filled.get(client, ())]:
+            names.extend(type(x).__name__ for x in filled if not any(x is other for other in earlier))
+        self._filled[client] = [weakref.ref(x) for x in filled]
+        uses.clear()
+
+    @contextlib.contextmanager
+    def _uses(self, torch: Any, node: int) -> Iterator[dict[int, _Use]]:
+        """Yields a dict that collects what the block does with each optimizer, by the optimizer's id."""
         uses: dict[int, _Use] = {}
 
         def before(optimizer: Any) -> None:
@@ -62,10 +93,7 @@ class OptimizerWatch:
             uses[id(optimizer)].depth -= 1
 
         with _around_steps(torch, before, after):
-            yield
-        for use in uses.values():
-            self._judge(use, node, number)
-        uses.clear()
+            yield uses
 
     def _inherits(self, optimizer: Any, node: int) -> bool:
         """Reports whether the optimizer's state is untouched since the call of another node."""
@@ -96,7 +124,8 @@ def _state_tensors(optimizer: Any) -> list[Any]:
     """Returns the tensors that earlier steps have left. Those that Adagrad has from the start do not count."""
     is_tensor = sys.modules["torch"].is_tensor
     entries = [entry for entry in getattr(optimizer, "state", {}).values() if isinstance(entry, dict)]
-    if entries and float(entries[0].get("step", 1)) == 0:
+    steps: Any = entries[0].get("step", 1) if entries else 1
+    if not steps.any() if is_tensor(steps) else isinstance(steps, numbers.Real) and steps == 0:
         return []
     return [x for entry in entries for x in entry.values() if is_tensor(x) and not x.is_inference()]
 
