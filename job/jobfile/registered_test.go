@@ -68,7 +68,7 @@ func TestOwnLoopsAtRealSites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.OnCluster(); err != nil || !s.ReadableBy(job.MaxFormat()) {
+		if err := s.OnCluster(); err != nil || s.ReadableBy(10) || !s.ReadableBy(job.MaxFormat()) {
 			t.Errorf("%s: got %v, and readable by release 0.6.0: %v", field, err, s.ReadableBy(10))
 		}
 		if _, err := Parse([]byte(file + "\nprivacy: {epsilon: 2, delta: 1e-4, clip: 1}")); err == nil || !strings.Contains(err.Error(), "privacy") {
