@@ -247,7 +247,7 @@ class Steering(unittest.TestCase):
             tributary.submit("j", Counting(0), federated={"clients": 100}, **job)
         self.assertIn("reject an update with an element above 1000: set federated.max_delta", logs.output[0])
         with mock.patch("logging.Logger.handle") as handle:
-            tributary.submit("k", Counting(0), federated={"clients": 100, "max_delta": 1e6}, **job)
+            tributary.submit("k", Counting(0), federated={"clients": 100, "max_delta": 1e6, "fraction_evaluate": 0}, **job)
         handle.assert_not_called()
 
 

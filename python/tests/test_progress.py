@@ -60,7 +60,8 @@ class InFolder(unittest.TestCase):
         self.dir = pathlib.Path(self.stack.enter_context(tempfile.TemporaryDirectory())) / "run"
 
     def simulate(self, rounds=3, **more):
-        return tributary.simulate(Client, federated={"clients": 2, "rounds": rounds, "fraction_evaluate": 0, **more.pop("federated", {})}, dir=self.dir, resume=True, **more)
+        federated = {"clients": 2, "rounds": rounds, "fraction_evaluate": 0, **more.pop("federated", {})}
+        return tributary.simulate(Client, federated=federated, dir=self.dir, resume=True, **more)
 
 
 class Line(InFolder):
