@@ -294,6 +294,9 @@ func (p *Pipeline) pushed() string {
 		}
 		if ph > 0 && spec.External {
 			line = "the parameters that rank 0's optimizer computes from the mean gradient, and each rank's share of its state"
+			if p.Closing.Who == round.Everybody {
+				line += "; only their checksums, where a worker on the server's machine has computed the same bytes"
+			}
 		}
 		lines = append(lines, line)
 	}

@@ -63,6 +63,7 @@ def never_clipped(setting: Setting, spares: int = 0) -> Row:
 COMPUTING = Setting(4, 1, computes=True)
 LARGE = Setting(4, 1, mbit=0, parameters=64 * 10**6)
 ADAMW = {"rule": "adamw"}
+EXTERNAL = {"rule": "external"}  # The scripts run torch's AdamW.
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 ROWS = {
     "4x4": Row(Setting(4, 4)),
@@ -76,6 +77,8 @@ ROWS = {
     "rare-clip:40M": never_clipped(Setting(4, 1, mbit=200, parameters=40 * 10**6), spares=4),
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
+    "external:overlap": Row(COMPUTING, options=EXTERNAL, warmup=3),
+    "external:clip": Row(COMPUTING, options={**EXTERNAL, "clip": 1.0}, warmup=3),
     "away": Row(Setting(4, 4), loses_machine=True),
     # Any 50 rounds include one commit and one checkpoint.
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),

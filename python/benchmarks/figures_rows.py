@@ -61,6 +61,7 @@ ROWS = [
     losses("default", "replicas", "bundle", "torchrun-30s"),
     machines("4x4", "4x4+4", turns=2, seconds=140),
     machines("overlap", "clip", turns=2, seconds=190),
+    machines("external:overlap", "external:clip", turns=2, seconds=210),
     machines("one-peer", turns=1, seconds=275),
     links("f32", "ddp", seconds=115),
     links("topk", "ddp-powersgd", seconds=60),

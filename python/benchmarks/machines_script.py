@@ -72,7 +72,13 @@ def only_reduce(folder: Path, parameters: int, rank: int, ranks: int) -> None:
 
 def train_with_overlap(folder: Path, parameters: int, backward: float, options: dict) -> None:
     model = sleeping_model(parameters, backward)
-    optimizer: Any = tributary.Optimizer(model, "job", overlap=True, **{**JOB, **options})
+    optimizer: Any
+    if options.get("rule") == "external":
+        import torch
+
+        optimizer = tributary.wrap(model, torch.optim.AdamW(model.parameters()), "job", steps=JOB["steps"], **options)
+    else:
+        optimizer = tributary.Optimizer(model, "job", overlap=True, **{**JOB, **options})
     while not optimizer.ended:
         if optimizer.unit[0] == 0:
             begin_step(folder)

@@ -107,7 +107,7 @@ class External(WithFaults):
     def test_equals_torch_and_says_why(self):
         self.assertEqual(self.run_job(), expected())
         self.assertEqual(len(self.warnings), 1, self.warnings)
-        self.assertRegex(self.warnings[0], 'step of own_optimizers.LARS, so every process runs .*"external".* twice the bytes')
+        self.assertRegex(self.warnings[0], 'step of own_optimizers.LARS, so every process runs .*"external".* holds the optimizer.s state')
 
     def test_restarts_in_the_first_phase(self):
         for step in 1, 5, 7:

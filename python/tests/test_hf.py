@@ -170,6 +170,18 @@ class HuggingFace(unittest.TestCase):
             models.append(trainer.model)
         self.assertEqual(distance(*models), 0)
 
+    def test_overlap_true_is_none_for_an_optimizer_in_the_workers(self):
+        class Halves(transformers.TrainerCallback):
+            def on_pre_optimizer_step(self, args, state, control, model, **_):
+                for p in model.parameters() if state.global_step == 2 else ():
+                    p.grad.mul_(0.5)
+
+        options = {"rule": "external", "overlap": True, "settings": {"chunk": 256}}
+        for job, callbacks in (("early", []), ("changed", [Halves()])):
+            with mock.patch.object(tributary.Session, "_push_prefix", autospec=True, side_effect=tributary.Session._push_prefix) as sent:
+                self.trainer({"max_steps": 4}, job=job, callbacks=callbacks, job_options=options).train()
+            self.assertEqual(sent.called, not callbacks)
+
     def test_epochs(self):
         trainer = self.trainer({"max_steps": -1, "num_train_epochs": 2, "save_strategy": "epoch"})
         self.assertEqual(trainer.train().global_step, 16)  # 64 examples in steps of 8
