@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -132,7 +133,7 @@ func (r *rig) shardDid(k int, outs []shard.Out) {
 		switch o.Kind {
 		case shard.ToWorker, shard.ToWorkers:
 			for _, s := range r.sessions {
-				if o.Kind == shard.ToWorkers || s.cfg.Worker == o.Worker {
+				if o.Kind == shard.ToWorkers && !slices.Contains(o.Except, s.cfg.Worker) || s.cfg.Worker == o.Worker {
 					r.toWorker(s, o.H, o.Tail)
 				}
 			}

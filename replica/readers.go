@@ -75,14 +75,16 @@ func (r *Replica) sendToReaders(o shard.Out) {
 	}
 	o.Kind = shard.ToWorker
 	for _, o.Worker = range r.readers.served {
-		r.outs = append(r.outs, o)
+		if !slices.Contains(o.Except, o.Worker) {
+			r.outs = append(r.outs, o)
+		}
 	}
 }
 
 // sendToOthers performs the primary's part of the output o.
 func (r *Replica) sendToOthers(o shard.Out) {
 	if o.Kind == shard.ToWorkers {
-		o.Except = r.readers.served
+		o.Except = slices.Concat(o.Except, r.readers.served)
 	} else if slices.Contains(r.readers.served, o.Worker) {
 		return
 	}

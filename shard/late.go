@@ -81,7 +81,7 @@ func (l *lateness) findBehind() {
 // staleness, they wait only once they are the maximum number of steps ahead.
 func (l *lateness) blocking(rank int) bool {
 	last := min(l.step+uint64(l.depth()), l.limit()) - 1
-	return l.led.In(rank) && !l.in.has(l.chunk, last, rank)
+	return l.led.In(rank) && l.in.awaits(l.chunk, last, rank)
 }
 
 func (l *lateness) stillLacks(rank int) bool { return rank < 0 || l.blocking(rank) }

@@ -91,6 +91,9 @@ type Counts struct {
 	ClosesReplayed uint64 `json:"closes_replayed"` // commits of steps that an earlier timeline had already committed
 
 	OptimizersLoaded uint64 `json:"optimizers_loaded"` // states that a worker has assembled from the shares of all ranks
+	WrongCopies      uint64 `json:"wrong_copies"`      // deviations in the workers' copies of rank 0's result and of other ranks' shares
+	Matched          uint64 `json:"matched"`           // notices that have replaced a chunk of parameters
+	ValuesAsked      uint64 `json:"values_asked"`      // requests for the values of a claim
 
 	Aggregates    uint64 `json:"aggregates"`     // aggregates that primaries have sent in place of the ranks' values, after their first
 	ReadLocally   uint64 `json:"read_locally"`   // messages that backups have sent to the workers on their machines

@@ -44,3 +44,30 @@ func TestExternal(t *testing.T) {
 		t.Error("no piece was sent, or no worker has loaded an optimizer")
 	}
 }
+
+// Workers supply right and wrong copies of rank 0's result and of other ranks' shares, and only the right ones count.
+// FAULT_FROM and FAULT_SEEDS choose the first seed, and the least number of runs.
+func TestClaims(t *testing.T) {
+	var total Counts
+	lacking := func() bool { return total.WrongCopies == 0 || total.Matched == 0 || total.ValuesAsked == 0 }
+	runs, least := uint64(0), number(t, "FAULT_SEEDS", tier.Pick[uint64](2, 40, 400))
+	for seed := External + number(t, "FAULT_FROM", 0); runs < least || lacking() && runs < least+50; seed++ {
+		if p := NewPlan(seed); !p.hasClaims() {
+			continue
+		}
+		runs++
+		r := Run(seed, nil)
+		if total.add(&r.Counts); !r.OK {
+			t.Errorf("seed %d: %s\n\t%s\n\treplay: %s", seed, r.Plan, r.Fault, r.Replay)
+		}
+	}
+	t.Logf("%d runs, %d wrong copies, %d chunks matched, %d asked for", runs, total.WrongCopies, total.Matched, total.ValuesAsked)
+	if lacking() {
+		t.Error("no copy was wrong, no chunk was matched, or none was asked for")
+	}
+}
+
+// hasClaims reports whether several workers push claims in the plan.
+func (p *Plan) hasClaims() bool {
+	return p.Rule == optim.External && p.Recompute && !p.OlderServer && p.Ranks > 1 && p.Workers > 1
+}

@@ -71,7 +71,7 @@ func describe(h *wire.Header) string {
 	switch h.Kind {
 	case wire.Push, wire.Ack:
 		add("rank %d step %d chunk %d", h.Rank, h.Step, h.Chunk)
-	case wire.Pull, wire.Params, wire.Preview, wire.Confirm, wire.Sent, wire.Waiting, wire.AskDelta, wire.Delta:
+	case wire.Pull, wire.Params, wire.Preview, wire.Confirm, wire.Matched, wire.AskValues, wire.Sent, wire.Waiting, wire.AskDelta, wire.Delta:
 		add("chunk %d version %d", h.Chunk, int64(h.Step)) // −1 means the latest version.
 	case wire.AskPush, wire.Arrived, wire.Where, wire.Here, wire.Staged, wire.State, wire.AskState, wire.OfferState:
 		add("rank %d step %d", h.Rank, h.Step)
