@@ -14,7 +14,7 @@ from tributary._wrap.two_phases import TwoPhases
 from tributary._wrap.updates import Updates
 from tributary.worker import Worker
 
-REMOTE = ("--direct", "tcp", "--direct-at", "127.0.0.2:0")  # Workers connect from 127.0.0.1, as to another machine.
+REMOTE = ("--direct", "off")  # A server without a direct connection counts as one on another machine.
 BUILT = threading.Lock()  # A model draws its first values from the global generator.
 
 
