@@ -74,6 +74,19 @@ func TestReturnWaitsForALongStep(t *testing.T) {
 	}
 }
 
+// The shards' reports are late, so the workers may have begun the step that the coordinator takes for the next one.
+func TestReturnSparesAStepThatHasJustBegun(t *testing.T) {
+	o, both := returned(t)
+	o.askToSpread(time.Second, both...)
+	for range 2 {
+		for k := range o.c.shards.all {
+			o.fromPrimary(k, wire.Header{Kind: wire.Held, Step: o.c.stop.hold.step, Seq: o.c.stop.hold.n, Free: 4, Lo: 4})
+		}
+		o.serve(time.Second, both...)
+	}
+	o.awaitsStep(5)
+}
+
 func TestRebalanceOfAnOperatorDoesNotWait(t *testing.T) {
 	for _, behindReturn := range []bool{false, true} {
 		o, both := returned(t)
