@@ -97,7 +97,6 @@ class Corrections(InFolder):
             for strategy in "SCAFFOLD", "FedDyn":
                 self.assert_follows_paper(strategy, make_client)
 
-    @long
     @unittest.skipUnless(torch.__version__ >= "2.4", "it needs a fused optimizer and GradScaler on the CPU")
     def test_a_fused_optimizer_under_grad_scaler(self):
         def scaled(model, data, optimizer):

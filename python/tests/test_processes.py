@@ -393,6 +393,22 @@ class Failures(Scripts):
         self.assertEqual((self.script(text), os.path.exists("killed")), (want, True))
 
 
+class TorchSettings(Scripts):
+    def test_they_reach_the_processes(self):
+        self.script("""
+            import torch
+            torch.set_default_dtype(torch.float64)
+            torch.set_float32_matmul_precision("high")
+
+            def update(number, round):
+                settings = torch.zeros(1).dtype, torch.get_float32_matmul_precision()
+                return int(os.getpid() != script and settings == (torch.float64, "high"))
+
+            result = simulate(update, processes=2, federated={"clients": 2, "rounds": 1})
+            test.assertEqual(result.arrays[0].tolist(), [1, 1])
+        """)
+
+
 @long
 class Torch(Scripts):
     def test_settings_a_shared_float64_model_and_a_loader(self):
