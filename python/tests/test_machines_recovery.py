@@ -370,3 +370,66 @@ class GoingBack(Machines):
             path.rename(path.with_suffix(".away"))
         self.assertIn("has no complete checkpoint and no local backup", self.refusal(2, "model", "fit"))
         self.completes(self.launch_all(), ranks=3)
+
+    def test_lost_parts_cost_no_checkpoint(self):
+        self.prepare(2)
+        launchers = self.launch_all()
+        self.reach(23, checkpoint=20)
+        self.stop(launchers)
+        stopped = self.pulled()[-1]
+        self.assertIn("resumes from step 20", self.command(1, "resume", "fit", "--from", "20"))
+        for path in self.dir.glob("m*/runs/fit/cluster/ps-*/fit/gen-*-20.shard-0.db"):
+            path.unlink()
+        self.forget_steps()
+        launchers = self.launch_all()
+        self.ends(launchers, 1)
+        for launcher in launchers:
+            self.says(launcher, r"does not go back to step 20, .* the request is withdrawn, .* from step 2[34]\n\Z")
+        launchers = self.launch_all()
+        self.reach(26, checkpoint=20)
+        self.assertRegex(self.refusal(0, "resume", "fit", "--from", "20"), r"no live server has .* --from start or 2[34]\n")
+        self.completes(launchers, ranks=2)
+        self.assertGreaterEqual(min(self.pulled()), stopped)
+
+
+class FaultyHardware(Machines):
+    def break_gradients(self, condition):
+        """Gives the last chunk of a gradient a NaN, so that the shards apply the others."""
+        script = self.dir / "fit.py"
+        poison = f"+ np.append(np.zeros(4095), np.nan if ME and ({condition}) else 0)"
+        script.write_text(script.read_text().replace(".random(4096)})", f".random(4096) {poison}}})"))
+
+    def test_the_job_finishes_without_the_faulty_machine(self):
+        self.prepare(2, gate=40)
+        self.break_gradients("ME == '0' and work.step >= 13")
+        launchers = self.launch_all(FLAG)
+        self.completes(launchers, ranks=2)
+        self.assertEqual(self.pulled(0), list(range(14)))
+        for launcher in launchers:
+            self.assertEqual(re.findall(r"the hardware of (\S+) may be faulty", launcher.output), [self.hosts[0]])
+
+    def test_bad_data_halt_the_job(self):
+        self.prepare(2, gate=40)
+        self.break_gradients("rank == 1 and work.step == 13")
+        launchers = self.launch_all(FLAG)
+        self.ends(launchers, 1)
+        for launcher in launchers:
+            named = re.search(r"not finite on (\S+) \(step 13\) and (\S+) \(step 13\), so the data", launcher.output)
+            self.assertTrue(named and sorted(named.groups()) == self.hosts, self.outputs())
+            self.assertNotIn("may be faulty", launcher.output)
+
+    @long
+    def test_a_restarted_launcher_trains_and_a_later_nan_halts(self):
+        self.prepare(3, gate=20)
+        self.break_gradients("ME == '2' and work.step in (13, 30) and os.environ['TRIBUTARY_LOCAL_RANK'] == '1'")
+        a, b, c = self.launch_all(FLAG, "-n", "2")
+        self.says(c, "may be faulty")
+        self.reach(20, checkpoint=20)
+        self.assertEqual(max(self.pulled(2)), 13)
+        c.kill()
+        c = self.launch(2, FLAG, "-n", "2")
+        self.wait_for_status(0, "its scripts", lambda s: any(w["alive"] and len(w["ranks"] or ()) == 2 and w["name"].startswith("m3-") for w in s["workers"]))
+        self.gate(40)
+        self.ends([a, b, c], 1)
+        self.says(a, "halted: .* step 30")
+        self.assertNotIn("so the data", self.outputs())

@@ -24,6 +24,8 @@ const (
 	Declines Event = "declines"  // The script leaves its ranks undone, because they exceed [RunFolder.Limit].
 	Trained  Event = "trained"   // The script has trained as a learner, a node or a client, which report no ranks.
 	Led      Event = "led"       // The script leads the job, which has finished.
+
+	NotFinite Event = "not finite" // A push of the script's worker in the step was not finite.
 )
 
 // Entry is one line of a [Journal].

@@ -160,6 +160,8 @@ type launcher struct {
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
 	watchesAll func() bool
 	reused     atomic.Pointer[string] // the name of a job that had finished with other arguments
+	// notFinite is the scripts' last push that was not finite. It is valid once [launcher.startScripts] has seen their end.
+	notFinite machines.Halt
 }
 
 // Run runs the scripts until all have ended. If Run started the cluster, a signal first stops its jobs at a checkpoint.

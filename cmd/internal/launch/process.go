@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/machines"
 	"tributary/internal/wake"
 )
 
@@ -66,6 +67,8 @@ type process struct {
 	reused   string    // the job of the last event [attach.Reused]
 	served   []string  // the jobs that the present start has trained
 	led      []string  // the finished jobs that it has led
+
+	notFinite machines.Halt // the last event [attach.NotFinite]
 
 	mu    sync.Mutex
 	state processState // guarded by mu
@@ -160,6 +163,8 @@ func (p *process) readJournal() (timeout error) {
 		switch e.Event {
 		case attach.Reused:
 			p.reused = e.Job
+		case attach.NotFinite:
+			p.notFinite = machines.Halt{Job: e.Job, NotFinite: true, Step: e.Step}
 		case attach.Serves, attach.Trained:
 			p.served = with(p.served, e.Job)
 		case attach.Led:
@@ -249,4 +254,15 @@ func (s processState) outlivesJobs() bool {
 		}
 	}
 	return !s.ended && len(s.jobs) > 0
+}
+
+// lastNotFinite returns the latest push of the ended processes that was not finite, or the zero value. Processes that
+// share a worker all report the push of one, each with its own step, which may be the one before.
+func lastNotFinite(processes []*process) (last machines.Halt) {
+	for _, p := range processes {
+		if p.notFinite.NotFinite && p.notFinite.Step >= last.Step {
+			last = p.notFinite
+		}
+	}
+	return last
 }

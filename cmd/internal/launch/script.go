@@ -158,6 +158,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 	go func() {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
 		stopWorkers()
+		l.notFinite = lastNotFinite(watcher.processes)
 		failure := failureOf(ends, func(job string) bool { return l.hasLeader(ctx, job) })
 		end(cmp.Or(watcher.close(ctx), failure))
 	}()

@@ -8,6 +8,7 @@
 //   - [LocalBackups] keeps a backup of each job on the machines with brokers.
 //   - [Departure] lets a machine that got a signal leave only when the others have its files.
 //   - [Requests] takes jobs back to earlier checkpoints.
+//   - [Quarantine] resumes a job without the only machine whose gradient was not finite.
 //   - [Monitor] gives the launchers the facts from which they decide to give up a launch.
 //
 // The parts get the store and the servers as a [Cluster], and the folder and the other launchers as a [Machine]. They
