@@ -134,7 +134,7 @@ func TestOnlySynchronousJobsWithAllRanksRepeatSteps(t *testing.T) {
 	for file, want := range map[string]bool{
 		"{}": true, "{replicas: 2, encoding: {push: bf16}}": true,
 		"{staleness: 1}": false, "{staleness: -1}": false, "{on_loss: wait}": false, "{on_loss: shrink}": false, "{recompute: false}": false,
-		"{ranks: 4, closing: {quorum: 3}}": false,
+		"{ranks: 4, closing: {quorum: 3}}":      false,
 		"{federated: {clients: 10, rounds: 5}}": false,
 	} {
 		spec, err := jobfile.Parse([]byte(file))
