@@ -118,6 +118,7 @@ if __name__ == "__main__":
     parser.add_argument("--mbit", type=float, default=100)
     parser.add_argument("--parameters", type=int, nargs="+")
     args = parser.parse_args()
+    os.environ.pop("GOGC", None)  # The peaks are those of the default garbage collector.
     testbed.isolate()
     if args.what == "link":
         measure_link(args.parameters or [10_000, 1_000_000, 5_000_000], args.mbit)

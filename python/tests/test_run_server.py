@@ -140,6 +140,17 @@ class Rounds(Served):
         np.testing.assert_equal(served.seen, simulated.seen)
         self.finish(sites, result)
 
+    def test_round_above_the_memory_budget(self):
+        class Wide(Counter):
+            def get_parameters(self, config):
+                return [np.zeros(100_000, np.float32)]
+
+        names = ["north", "south", "west"]
+        sites = [self.site(name, Wide(number)) for number, name in enumerate(names)]
+        result = self.serve(Wide(0), 2, sites=names, memory_budget="1MiB")  # The script sums the updates as they arrive.
+        self.finish(sites, result)
+        np.testing.assert_array_equal(result.arrays[0], 2 + 4)
+
     def test_one_site(self):
         self.finish(self.sites(Counter(0)), self.serve(Counter(0), 1, sites=["north"]))
 

@@ -103,23 +103,33 @@ func (s *remoteSites) judge(method string, c worker.SiteCall, err error) error {
 // remoteLane has one call to a site under way at a time. It implements [federated.Lane] and [caller].
 type remoteLane struct {
 	sites     *remoteSites
-	trained   []float32  // nil until the lane first trains
+	trained   []float32  // receives the trained parameters of the call
+	own       []float32  // nil until a round adds its updates as they arrive, and so has no vector for each
 	corrector *corrector // nil unless the job's strategy changes the local steps
 	stored    stateName  // the state that the latest call has stored at its site, or zero
 }
 
-func (l *remoteLane) allocate() (err error) {
+// receiveInto makes the next call leave the trained parameters in delta. If that is nil, the lane uses its own vector.
+func (l *remoteLane) receiveInto(delta []float32) (err error) {
 	vector := func() ([]float32, int) { return make([]float32, l.sites.params), 0 }
-	l.trained, _ = vector()
-	l.corrector, err = newCorrector(l.sites.parent, l, l.trained, vector)
+	if delta == nil && l.own == nil {
+		l.own, _ = vector()
+	}
+	if l.trained = delta; delta == nil {
+		l.trained = l.own
+	}
+	if l.corrector == nil {
+		l.corrector, err = newCorrector(l.sites.parent, l, nil, vector)
+	}
+	if l.corrector != nil {
+		l.corrector.trained = l.trained
+	}
 	return err
 }
 
 // Train implements [federated.Lane].
 func (l *remoteLane) Train(ctx context.Context, c worker.SiteCall, r *fedopt.Round[float32]) (_ []float32, answer measure.Answer, err error) {
-	if l.trained == nil {
-		err = l.allocate()
-	}
+	err = l.receiveInto(r.Delta)
 	if err == nil && l.corrector != nil {
 		answer, err = l.corrector.fit(ctx, c, r)
 	} else if err == nil {
@@ -133,9 +143,8 @@ func (l *remoteLane) Train(ctx context.Context, c worker.SiteCall, r *fedopt.Rou
 
 // Fit implements [worker.Site].
 func (l *remoteLane) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[float32]) (measure.Answer, error) {
-	trained, answer, err := l.Train(ctx, c, r)
+	_, answer, err := l.Train(ctx, c, r)
 	if err == nil {
-		copy(r.Delta, trained)
 		r.ToDelta()
 	}
 	return answer, err
