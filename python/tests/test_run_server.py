@@ -18,7 +18,7 @@ import numpy as np
 import tributary
 from cluster import HANG_SECONDS, PS, Cluster, long, until
 from sites import Regression
-from tributary._federated import attachments, plain_values
+from tributary._federated import attachments, lanes, plain_values
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -183,7 +183,7 @@ class Rounds(Served):
 
             return tributary.TorchClient(model, train)
 
-        def invoke(*args, original=tributary._federated.lanes.Lane.invoke):
+        def invoke(*args, original=lanes.Lane.invoke):
             with one_at_a_time:
                 return original(*args)
 
