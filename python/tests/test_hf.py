@@ -386,6 +386,7 @@ class HuggingFace(unittest.TestCase):
         command = [sys.executable, "-m", "tributary", "run", "-n", "2", "--dir", f"{name}-state", llama.__file__, name, *args]
         run = subprocess.run(command, env=env, cwd=self.dir, capture_output=True, text=True)
         self.assertEqual(run.returncode, 0, run.stdout + run.stderr)
+        self.assertNotRegex(run.stderr, "does not repeat|the digest of|within backward")
         saved, main = zip(*re.findall(r"saved: (\w+) (\w+)", run.stdout))
         self.assertEqual(saved, ("True", "True"), run.stdout + run.stderr)
         if not args:  # A restarted process that comes after the others have ended is the main one too.

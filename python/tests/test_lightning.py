@@ -306,6 +306,7 @@ class Lightning(Launch):
     def test_two_processes_and_a_kill(self):
         out = self.run_to_end("--ranks", "2", "--job", "calm", lit.__file__, "calm") + self.run_to_end("-n", "2", lit.__file__, "killed", "13")
         self.assertIn("restart 1", out)
+        self.assertNotRegex(out, "does not repeat|the digest of|within backward")
         results = re.findall(r"result (.*)", out)
         self.assertEqual(results, results[:1] * 3, out)
         self.assertTrue(results[0].startswith("20 8 "), out)
