@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import tempfile
 import unittest
 
 import numpy as np
@@ -89,6 +90,23 @@ class MissingLoss(OnCluster):
                         inner.step()
                     sync.close()
                 self.assertEqual(len(lines), 0 if gives_loss else 1, options)
+
+    def test_federated_clients(self):
+        class Client:
+            def __init__(self, metrics):
+                self.metrics = metrics
+
+            def get_parameters(self, config):
+                return [np.ones(2, np.float32)]
+
+            def fit(self, parameters, config):
+                return [parameters[0] / 2], 1, self.metrics
+
+        for rule, metrics, count in (("agnostic", {}, 1), ("agnostic", {"loss": 0.0}, 0), ("mean", {}, 0)):
+            with warnings_of_missing_loss() as lines, tempfile.TemporaryDirectory() as folder:
+                study = {"clients": 2, "rounds": 2}
+                tributary.simulate(lambda number: Client(metrics), federated=study, aggregate={"rule": rule}, dir=folder)
+            self.assertEqual(len(lines), count, rule)
 
 
 class Adapting(torch.nn.Module):

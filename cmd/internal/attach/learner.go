@@ -82,7 +82,7 @@ func (s *server) stepped(ctx context.Context, q *request) (r reply, err error) {
 		err = s.worker.WithLearner(ctx, func(x *client.Learner) error { x.Source = q.Source; return nil })
 	}
 	if q.NoLoss {
-		s.warnOfMissingLoss(anyRank, "pass it as record(loss=loss) before the inner step")
+		s.warnOfMissingLoss(s.pipe.Spec, anyRank, "pass it as record(loss=loss) before the inner step")
 	}
 	if err == nil {
 		err = s.worker.Stepped(ctx, q.Tokens, float64(q.Loss))
