@@ -63,20 +63,22 @@ func (m *measurements) system() string {
 }
 
 func (m *measurements) headline() string {
-	t := newTable(1, "version "+m.Version, "Tributary", "DDP over gloo")
-	step := func(what, row, ours, baseline string) {
-		t.add(what+", "+m.model(row), m.values(row, ours+" step"), m.values(row, baseline+" step"))
+	t := newTable(2, "setting", "baseline, over gloo", "speed, baseline = 1")
+	add := func(setting, row, ours, baseline, baselineWhat string) {
+		t.add(setting+"; "+m.model(row), baselineWhat, m.values(row, baseline+" step").over(m.values(row, ours+" step")))
 	}
-	step("seconds per step: 4 machines of 4 processes", "machines:4x4", "4x4", "ddp")
-	step("seconds per step: 4 machines of one process, with a backward pass", "machines:overlap", "overlap", "ddp")
-	step("seconds per step: two sites, top-k against PowerSGD", "links:topk", "topk", "ddp-powersgd")
-	t.add(fmt.Sprintf("share of DDP's failure-free speed if a machine fails every %g minutes, against elastic torchrun; both save every 30 s; %s",
-		m.setting("losses", "period")/60, m.model("losses")), m.keptSpeed("spot:default"), m.keptSpeed(fairTorchrun))
-	t.add("the same with `replicas: 2`", m.keptSpeed("spot:replicas"), m.keptSpeed(fairTorchrun))
+	add("4 machines of 4 processes", "machines:4x4", "4x4", "ddp", "DDP")
+	add("4 machines of one process, with a backward pass", "machines:overlap", "overlap", "ddp", "DDP")
+	if _, measured := m.Rows["machines:external:overlap"]; measured {
+		add("the same with an optimizer that runs in the workers", "machines:external:overlap", "external:overlap", "ddp", "DDP")
+	}
+	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with `--replicas 2`; %s", m.setting("losses", "period")/60, m.model("losses")),
+		"DDP without failures", m.keptSpeed("spot:replicas"))
 	if m.has("losses", "spot:bundle share") {
-		t.add("the same with `--replicas 2 --bundle 3`", m.keptSpeed("spot:bundle"), m.keptSpeed(fairTorchrun))
+		t.add("the same with `--replicas 2 --bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
 	}
-	return t.String()
+	add("DiLoCo between two sites", "links:diloco", "diloco", "local-sgd", "local SGD")
+	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s.\n", t, m.keptSpeed(fairTorchrun))
 }
 
 func (m *measurements) steps() string {
