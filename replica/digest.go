@@ -16,6 +16,7 @@ func Digest(outs []shard.Out) uint64 {
 	for i := range outs {
 		o := &outs[i]
 		b = append(le.AppendUint64(append(b[:0], byte(o.Kind)), uint64(o.Shard)), o.Worker...)
+		b = fmt.Append(b, o.Except)
 		if o.H.Kind != 0 {
 			b = le.AppendUint32(wire.AppendHeader(b, &o.H), wire.Checksum(o.Tail))
 		} else {
