@@ -16,6 +16,7 @@ wrote them, and should run them in a sandbox. Every process repeats the stages 1
    question in --held-out.
 
 --output gets questions.jsonl and reward.py for lm_grpo.py, the reward model's state_dict in reward_model.pt, and its picks in best.jsonl.
+reward.py has two rewards: `all_pass` runs the tests, and `learned` asks the reward model.
 """
 
 import argparse
@@ -31,15 +32,24 @@ import torch
 
 import lm_common
 import lm_pass_rates
+import lm_reward_model
 import script_common
 
-REWARD_FILE = '''import runpy
+REWARD_FILE = '''import os
+import runpy
 
 passes = runpy.run_path({path!r})[{name!r}]
 
 
 def all_pass(record, answer):
     return float(all(passes(answer, test) for test in record["tests"]))
+
+
+def learned(record, answer):
+    import lm_reward_model  # It is in the folder of lm_grpo.py.
+
+    reward_model = lm_reward_model.load(os.path.join(os.path.dirname(__file__), "reward_model.pt"), **{options!r})
+    return reward_model([(record["prompt"], answer)]).item()
 '''
 
 parser = lm_common.options(__doc__, "bradley_terry")
@@ -84,9 +94,7 @@ class Author:
         self.model, self.tokenizer = lm_common.load(argparse.Namespace(**{**vars(args), **options}))
 
     def prompt(self, question: Any) -> Any:
-        """Returns the question, which for a chat model is a user's message."""
-        chat = isinstance(question, str) and getattr(self.tokenizer, "chat_template", None)
-        return [{"role": "user", "content": question}] if chat else question
+        return lm_reward_model.as_prompt(self.tokenizer, question)
 
     def start(self, question: Any) -> list[int]:
         return lm_common.prompt_tokens(self.tokenizer, self.prompt(question), args.max_prompt)
@@ -120,22 +128,14 @@ def preferences(records: list[dict]) -> list[list[tuple[str, str]]]:
     return found
 
 
-def scores(answered: list[tuple[Any, str]]) -> torch.Tensor:
-    """Returns the reward model's score of each question and program, read at the end token."""
-    programs = [policy.tokenizer.encode(program, add_special_tokens=False) + [policy.tokenizer.eos_token_id] for _, program in answered]
-    batch = lm_common.Sequences([policy.start(question) for question, _ in answered], programs, args.device)
-    last = batch.attention[:, 1:].sum(1) - 1
-    return reward_model["head"](batch.states(reward_model["body"])[torch.arange(len(last)), last])[:, 0]
-
-
 def pair_loss(drawn: list, opt: Any) -> torch.Tensor:
     rows = torch.arange(2 * len(drawn))
-    return loss(score=scores([side for pair in drawn for side in pair]), chosen=rows[::2], rejected=rows[1::2])
+    return loss(score=reward_model([side for pair in drawn for side in pair]), chosen=rows[::2], rejected=rows[1::2])
 
 
 @torch.no_grad()
 def with_best(record: dict, programs: list[str]) -> dict:
-    rated = scores([(record["prompt"], program) for program in programs])
+    rated = reward_model([(record["prompt"], program) for program in programs])
     return {**record, "best": programs[int(rated.argmax())], "programs": programs, "scores": rated.tolist()}
 
 
@@ -157,7 +157,9 @@ if script_common.saves():
     os.makedirs(args.output, exist_ok=True)
     write_lines("questions.jsonl", [{**r, "prompt": policy.prompt(r["prompt"])} for r in questions])
     path, _, name = args.passes.rpartition(":")
-    pathlib.Path(args.output, "reward.py").write_text(REWARD_FILE.format(path=os.path.abspath(path), name=name))
+    folders = {key: os.path.abspath(x) if x and os.path.exists(x) else x for key, x in (("model", args.model), ("tokenizer", args.tokenizer))}
+    options = {**folders, "max_prompt": args.max_prompt, "device": args.device}
+    pathlib.Path(args.output, "reward.py").write_text(REWARD_FILE.format(path=os.path.abspath(path), name=name, options=options))
 
 pairs = preferences(questions)
 if len(pairs) < args.batch:
@@ -166,7 +168,7 @@ if args.shuffled:
     coin = random.Random(args.seed)
     pairs = [coin.sample(pair, 2) for pair in pairs]
 
-reward_model = torch.nn.ModuleDict({"body": policy.model.base_model, "head": lm_common.new_head(policy.model, 1)})
+reward_model = lm_reward_model.RewardModel(policy.model, policy.tokenizer, args.max_prompt)
 candidates = policy.answers([r["prompt"] for r in held_out], args.best_of)  # This comes first, because training changes the policy's body.
 script_common.fit(args, args.job or "lm-acecoder", reward_model, pairs, pair_loss, steps=args.steps, lr=args.lr)
 if script_common.saves():

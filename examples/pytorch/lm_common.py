@@ -14,9 +14,11 @@ import script_common
 import tributary
 
 
-def options(description: Optional[str], loss: str) -> argparse.ArgumentParser:
+def options(description: Optional[str], loss: Optional[str]) -> argparse.ArgumentParser:
+    """Returns the common options. With a default loss, they include --loss and --hyper."""
     parser = script_common.options(description, steps=1000, batch=8, lr=1e-6)
-    script_common.loss_options(parser, loss)
+    if loss:
+        script_common.loss_options(parser, loss)
     parser.add_argument("--model", required=True, help="folder of a Hugging Face causal language model, or a config .json for random weights")
     parser.add_argument("--tokenizer", help="folder of the tokenizer (default: the model's; with a config, one token per byte)")
     parser.add_argument("--max-prompt", type=int, default=256, help="a longer prompt keeps its last tokens")
@@ -106,12 +108,15 @@ def reward_function(args: argparse.Namespace) -> Callable[[dict, str], float]:
     """Checks the options of `reward_options`, and returns the user's function with a check of its results."""
     if args.group < 2:
         sys.exit(f"--group {args.group}: want 2 or more, because an answer is compared with the others to its prompt")
-    reward_of = script_common.defined("--reward", args.reward)
+    return checked_reward(args.reward, script_common.defined("--reward", args.reward))
 
+
+def checked_reward(name: str, reward_of: Callable[[dict, str], Any]) -> Callable[[dict, str], float]:
+    """Returns a user's reward function with a check of its results."""
     def reward(record: dict, text: str) -> float:
         value = reward_of(record, text)
         if not hasattr(value, "__float__") or not math.isfinite(value):
-            sys.exit(f"{args.reward} returned {value!r} for the answer {text!r} to {record['prompt']!r}: want a finite number")
+            sys.exit(f"{name} returned {value!r} for the answer {text!r} to {record['prompt']!r}: want a finite number")
         return float(value)
 
     return reward
@@ -123,7 +128,8 @@ def new_head(model: Any, outputs: int) -> torch.nn.Module:
 
 
 class Sequences:
-    """Prompts with their answers, padded on the right. `mask` marks the answers' positions in `tokens`, which are the tokens to predict."""
+    """Prompts with their answers, padded on the right. `mask` marks the answers' positions in `tokens`, which are the tokens to predict.
+    `last` is the index of each answer's last position there."""
 
     def __init__(self, prompts: list[list[int]], answers: list[list[int]], device: str) -> None:
         rows = [torch.tensor(p + a) for p, a in zip(prompts, answers)]
@@ -132,6 +138,7 @@ class Sequences:
         self.attention = position < torch.tensor([len(row) for row in rows], device=device)[:, None]
         self.tokens = self.ids[:, 1:]
         self.mask = (self.attention & (position >= torch.tensor([len(p) for p in prompts], device=device)[:, None]))[:, 1:]
+        self.last = torch.arange(len(rows), device=device), self.attention[:, 1:].sum(1) - 1
 
     def score(self, model: Any) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns the log-probabilities of `tokens`, and the logits."""

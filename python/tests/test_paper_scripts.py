@@ -20,8 +20,43 @@ with mock.patch.object(sys, "path", [str(EXAMPLES / "pytorch"), *sys.path]):
     import antidote
     import cell_search
     import comparison
+    import in_context
     import meta_discount
+    import pareto_da
     import rate_control
+    import voice_moe
+
+
+class Parts(unittest.TestCase):
+    def test_target_loss_of_pareto_da(self):
+        refined = pareto_da.refined(torch.zeros(2, 2), torch.tensor([[0.8, 0.2], [0.2, 0.8]]).logit())
+        torch.testing.assert_close(refined[0], torch.tensor([0.8, 0.2]))
+        self.assertAlmostEqual(pareto_da.target_loss(refined).item(), -0.192745, 5)
+
+    def test_a_label_reaches_only_later_positions(self):
+        x, labels = in_context.sequences(torch.tensor([5, 5, 6]), torch.arange(6).repeat(3, 1), 1 / 3)
+        self.assertTrue(torch.equal(x[0], x[1]) and not torch.equal(x[1], x[2]))
+        self.assertEqual([row == list(range(6)) for row in labels.tolist()], [True, False, False])
+        model, changed = in_context.Learner(6, 8, 2, 2), labels.clone()
+        changed[:, 3] = (changed[:, 3] + 1) % 10
+        self.assertEqual((model(x, labels) != model(x, changed)).any(2).any(0).tolist(), 4 * [False] + 2 * [True])
+
+    def test_mixture_of_experts(self):
+        model, x = voice_moe.Mixture(6, 2, 4).eval(), torch.randn(5, 6)
+        self.assertEqual(sum(p.numel() for p in model.parameters()), 402630)
+        torch.testing.assert_close(model(x)[:1], model(x[:1]))
+        second = torch.tensor([0.1, 0.4, 0.35, 0.8])
+        found = voice_moe.measures(torch.stack([1 - second, second], 1), torch.tensor([0, 0, 1, 1]))
+        torch.testing.assert_close(found, {"accuracy": 0.75, "F1": (0.8 + 2 / 3) / 2, "ROC-AUC": 0.75}, atol=1e-6, rtol=0)
+
+    def test_tables_of_voices(self):
+        with tempfile.TemporaryDirectory() as folder:
+            path = pathlib.Path(folder, "voices.csv")
+            path.write_text("pitch,jitter,state\n1,2,ill\n3,4,healthy\n")
+            self.assertEqual([x.tolist() for x in voice_moe.read_table(str(path))], [[[1, 2], [3, 4]], [1, 0]])
+            path.write_text("1,,ill\n3,4,healthy\n")
+            with self.assertRaisesRegex(SystemExit, "voices.csv:1: want finite numbers"):
+                voice_moe.read_table(str(path))
 
 
 @long
@@ -69,6 +104,20 @@ class Scripts(unittest.TestCase):
             comparison.train(f"discount-{outer_value}".lower(), agent, torch.optim.Adam([agent.logits, agent.eta], 0.01), 5,
                              lambda: meta_discount.meta_loss(agent, outer_value))
             self.assertEqual(agent.eta.item() > 0, outer_value)
+
+    def test_pareto_da_moves_the_heads_as_one_rank_does(self):
+        alone, guided = (pareto_da.adapt(f"one-step-{ranks}", ranks, 1, steps=1) for ranks in (1, 4))
+        torch.testing.assert_close(guided.heads(), alone.heads())
+        self.assertFalse(torch.allclose(guided.features[0].weight, alone.features[0].weight))
+
+    def test_one_task_is_learned_and_does_not_transfer(self):
+        accuracy = in_context.meta_train(in_context.parse("--tasks 1 --share 0 --steps 40 --length 8 --lr 0.01".split()))
+        self.assertTrue(accuracy["trained tasks"].mean() > 0.6 and accuracy["new tasks"].mean() < 0.15, accuracy)
+
+    def test_mixture_learns_by_both_methods(self):
+        for method in voice_moe.METHODS:
+            arguments = ["--data", str(EXAMPLES.parent / "dataset/digits/digits.csv.gz"), "--method", method, "--steps", "15", "--lr", "1e-3"]
+            self.assertGreater(voice_moe.train(voice_moe.parse(arguments))["ROC-AUC"], 0.65, method)
 
     def test_second_run_reads_the_finished_jobs(self):
         first = meta_discount.experiment(1, steps=2)

@@ -2,9 +2,11 @@
 
 import itertools
 import json
+import math
 import os
 import pathlib
 import random
+import runpy
 import subprocess
 import sys
 import unittest
@@ -14,6 +16,7 @@ from unittest import mock
 import numpy as np
 import torch
 
+import tributary
 from cluster import PS, Cluster
 from test_loss_examples import EXAMPLES, KILL, long, with_transformers
 
@@ -21,6 +24,8 @@ sys.path += [str(EXAMPLES), str(EXAMPLES.parent / "papers" / "pytorch")]
 
 import diffusion_common  # noqa: E402
 import lm_degrees  # noqa: E402
+import lm_formulas  # noqa: E402
+import lm_guidance  # noqa: E402
 import lm_pass_rates  # noqa: E402
 import rationale_measures  # noqa: E402
 import toy_reviews  # noqa: E402
@@ -54,6 +59,18 @@ def by_kind(record, answer):
     return {"easy": 1, "impossible": 0, "often": sum(map(ord, answer)) % 4 > 0, "seldom": sum(map(ord, answer)) % 4 == 0}[record["kind"]]
 def no_plus(record, answer):
     return "+" not in answer
+"""
+TASKS = """
+def length(record, answer):
+    return len(answer)
+FIRST = {"data": "first.jsonl", "reward": length, "judges": [lambda record, answer: True, lambda record, answer: "+" not in answer]}
+def two(offset=0):
+    second = {"data": "second.jsonl", "reward": lambda *answered: offset - length(*answered), "hyper": {"form": "crraft"}, "weight": 3}
+    return {"first": FIRST, "second": second}
+def shifted():
+    return two(100)
+def misspelled():
+    return {"first": {**FIRST, "judge": []}}
 """
 CHEAPEST = """
 import torch
@@ -93,6 +110,29 @@ class Parts(unittest.TestCase):
             self.assertEqual(lm_pass_rates.preferred(Fraction(rate, 100), Fraction(other, 100)), want, (rate, other))
         for solution, want in [("abcde", "abcde"), ("abcd", "")]:
             self.assertEqual(lm_pass_rates.trusted_tests(str.__contains__, solution, "abcdefg"), list(want))
+
+    def test_guidance(self):
+        logits, top, values = torch.zeros(1, 3), torch.tensor([[2, 0]]), torch.eye(2)[None]
+        torch.testing.assert_close(lm_guidance.guide(logits, top, values, [math.log(3), 0])[0, [2, 0]].softmax(0), torch.tensor([0.75, 0.25]))
+        self.assertEqual(lm_guidance.guide(logits, top, values, [2, 2]).tolist(), [[0, 0, 0]])
+
+    def test_formulas_equal_the_registered_losses(self):
+        logps = (-30 * torch.rand(4, 6, dtype=torch.float64, generator=torch.Generator().manual_seed(0))).requires_grad_()
+        chosen, rejected, *reference = logps[..., None]
+        mask = torch.ones(6, 1, dtype=torch.bool)
+        columns = tributary.columns.pairs(chosen, rejected, mask, mask, ref=tuple(reference))
+        discopop = lm_formulas.MARGIN + "x = beta * margin\nmix = sigmoid(x / 0.05)\n-(1 - mix) * logsigmoid(x) + mix * exp(-x)"
+        cases = [(lm_formulas.KNOWN[link], tributary.loss("dpo", link=link, beta=0.05)) for link in ("logistic", "hinge", "ipo")]
+        for formula, loss in [*cases, (discopop, tributary.loss("discopop"))]:
+            self.assertAlmostEqual(lm_formulas.evaluate(formula, *logps).mean().item(), loss(columns).item(), 6, formula)
+
+    def test_formulas_are_only_arithmetic(self):
+        for formula, message in [("chosen.sum()", "not allowed"), ("print(chosen)", "not allowed"), ("import math\nchosen", "NAME = EXPRESSION"),
+                                 ("x = chosen", "last line"), ("chosen +", "cannot be evaluated"), ("", "cannot be evaluated"),
+                                 ("mean(chosen)", "one value for each pair"), ("log(chosen)", "NaN"), ("sqrt(chosen - chosen)", "gradient"),
+                                 ("9 ** 9 ** 9 * chosen", "infinite"), (1001 * "1+" + "chosen", "at most 2000")]:
+            with self.subTest(formula[:30]), self.assertRaisesRegex(lm_formulas.Rejected, message):
+                lm_formulas.check(formula)
 
     def test_plausibility(self):
         self.assertAlmostEqual(rationale_measures.plausibility(np.array([0.1, 0.4, 0.35, 0.8]), [0, 0, 1, 1]), (1 + 2 / 3) / 2)
@@ -251,7 +291,55 @@ class Scripts(unittest.TestCase):
         self.assertLess(shuffled["best of 8"], shuffled["a random sample"])
         v = run("lm_grpo.py", "--model weak --data ace/questions.jsonl --reward ace/reward.py:all_pass --max-answer 4 --steps 2")
         self.assertEqual(set(v["earned"]), {0, 1})
+        learned = runpy.run_path("ace/reward.py")["learned"]
+        for record in map(json.loads, pathlib.Path("ace/best.jsonl").read_text().splitlines()[:5]):
+            np.testing.assert_allclose([learned(record, program) for program in record["programs"]], record["scores"], atol=1e-4)
+            self.assertEqual(max(record["programs"], key=lambda program: learned(record, program)), record["best"])
         self.assertEqual([v["reward"]({"tests": ["a=1 3", "b=1 2"]}, program) for program in ("a+2 b+1", "a+2 b+2")], [1, 0])
+
+    @with_transformers
+    def test_tasks(self):
+        self.language()
+        import toy_rewards
+        toy_rewards.write_prompts()
+        pathlib.Path("tasks.py").write_text(TASKS)
+        arguments = "--model random --max-answer 4 --steps 2 --lr 1e-2 --tasks tasks.py:"
+        v = run("lm_tasks.py", arguments + "two")
+        first, second = v["rollouts"]
+        self.assertEqual((set(first["judge"].tolist()), set(second["judge"].tolist())), ({0, 1}, {1}))
+        self.assertEqual(first["base"].tolist(), 8 * [0, 0, 0, 0, 1])
+        want = tributary.loss("cgpo")(first) + 3 * tributary.loss("cgpo", form="crraft")(second)
+        self.assertTrue(v["value"].item() == want.item() != 0)
+        self.assertEqual(digest(run("lm_tasks.py", arguments + "shifted")), digest(v))
+        with self.assertRaisesRegex(SystemExit, "task first: .* no other keys"):
+            run("lm_tasks.py", arguments + "misspelled")
+
+    @with_transformers
+    def test_values_guide_each_reward(self):
+        self.language()
+        import toy_rewards
+        toy_rewards.write_prompts()
+        arguments = (f"--model random --data prompts.jsonl --held-out prompts.jsonl --reward rewards.py:no_plus --reward {toy_rewards.HERE}:marked "
+                     "--max-answer 2 --batch 100 --steps 30 --lr 1e-2 --top 60 --output guided --strengths ")
+        plain, no_plus, marked = run("lm_values.py", arguments + "0 0 --strengths -6 0 --strengths 0 6")["means"]
+        self.assertTrue(no_plus[0] < plain[0] - 0.4 and marked[1] > plain[1] + 1, (plain, no_plus, marked))
+        with self.assertRaisesRegex(SystemExit, "want 2 finite numbers"):
+            run("lm_values.py", arguments + "1")
+
+    @with_transformers
+    def test_discovery(self):
+        toy = self.language()
+        import toy_rewards
+        toy.prepare("topics", toy.taught_topic, 100)
+        arguments = (f"--model topics --data topics.jsonl --fitness {toy_rewards.HERE}:fitness --rounds 3 --max-answer 8 --batch 16 --steps 15 --lr 3e-3 "
+                     "--output found --propose ")
+        v = run("lm_discover.py", arguments + f"{toy_rewards.HERE}:scripted")
+        self.assertRegex(v["conversation"](v["candidates"])[3]["content"], "^Error: margin is not allowed")
+        self.assertEqual((len(v["ranking"]), v["ranking"][-1]["name"]), (6, "reversed"))
+        with self.assertRaisesRegex(lm_formulas.Rejected, "in step 0 of the training"), mock.patch("builtins.print"):
+            v["trained_fitness"]("log(10 + chosen)")
+        again = run("lm_discover.py", arguments + "rewards.py:no_plus")  # This function would fail if it were asked.
+        self.assertEqual((again["candidates"], "step" in again["printed"]), (v["candidates"], False))
 
     def test_trained_tours_are_near_the_optimum(self):
         for baseline in "shared", "rollout":

@@ -5,6 +5,7 @@ words in any order. The test "b=3 7" says that b ends as 7 if it starts as 3. A 
 question tells it from a correct one.
 """
 
+import argparse
 import functools
 import itertools
 import os
@@ -12,7 +13,7 @@ import random
 import shlex
 from statistics import mean
 
-from toy_language import write_model
+from toy_language import stages, write_model
 from toy_runs import Claim, Measures, run, write_lines
 
 import lm_common  # toy_runs has put its folder on the path.
@@ -80,3 +81,19 @@ def acecoder() -> Claim:
     write_model("strong", WORDS, taught_strong, 600)
     write_model("weak", WORDS, functools.partial(taught_program, 0.45), 200)
     return Claim({}, (1e-3, 3e-3, 1e-2), {"AceCoder": functools.partial(measure, ""), "shuffled preferences": functools.partial(measure, "--shuffled")})
+
+
+def correct_programs(folder: str) -> Measures:
+    args = argparse.Namespace(model=folder, tokenizer=None, seed=0, device="cpu", max_answer=4)
+    model, tokenizer = lm_common.load(args)
+    questions = QUESTIONS[95:] * 30
+    programs = lm_common.sample(args, model, tokenizer, [lm_common.prompt_tokens(tokenizer, q, 20) for q in questions])
+    return {"correct programs": mean(lm_common.text_of(tokenizer, program) == solution(q) for q, program in zip(questions, programs))}
+
+
+def acecoder_grpo() -> Claim:
+    """All runs share the questions and the reward model of the seed 1."""
+    acecoder().variants["AceCoder"](1e-3, 1)
+    common = "--model weak --data ace/questions.jsonl --max-answer 4 --steps 20 --reward ace/reward.py"
+    return Claim(correct_programs("weak"), (3e-4, 1e-3, 3e-3),
+                 {f"GRPO on {reward}": stages(correct_programs, "lm_grpo.py", f"{common}:{reward}") for reward in ("all_pass", "learned")})
