@@ -54,7 +54,7 @@ func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 		c.bad("model.kind", "got %s, and all parameters of %s are its own: want none", s.Model.Kind, name)
 	case !p.Alone && s.Model.Kind == NoModel:
 		c.bad("model.kind", "none is for objectives whose parameters are their own, such as nash or cosmo: want one of them, or a model such as mlp")
-	case p.Features && !p.Alone && len(s.Model.Hidden)+len(s.Model.Channels) == 0:
+	case p.Features && p.Game && !p.Alone && len(s.Model.Hidden)+len(s.Model.Channels) == 0:
 		c.bad("model.kind", "in %s the hidden layers are a player, and %s has no parameters there: want mlp or cnn", name, s.Model.Kind)
 	case p.Alone && p.Features && s.Data.Name == noData:
 		c.bad("data.name", "%s learns from the columns of a table: want a csv file, or %s", name, p.Data)

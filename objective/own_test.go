@@ -367,6 +367,7 @@ func TestOwnGuards(t *testing.T) {
 				l.Column(OfShadow, 2*n, k, slices.Repeat(z, 2))
 				l.Column(OfPast, 2*n, k, slices.Repeat(z, 2))
 				l.Column("group", n, 1, group)
+				l.Column(Features, n, 1, z[:n])
 				if l.Memory != nil {
 					l.Column(Memory, remembered, 1, slices.Repeat([]float64{l.Memory(l.Hyper())}, remembered))
 				}

@@ -38,6 +38,10 @@ type Policy struct {
 	// Greedy reports whether rollouts need the column greedy_return, for the policy and for the target model: the
 	// return of the most likely actions from each episode's start. nil means never.
 	Greedy func(v optim.Values) bool
+	// Earlier reports whether rollouts also hold the moves that each game's open episode made in earlier rollouts. Their
+	// columns have the prefix [Earlier], and as many rows for each game as the longest episode: observations, rewards, and
+	// mask, which is 0 for padding. Prepare must add returns and old_values. It needs Sequences, and nil means never.
+	Earlier func(v optim.Values) bool
 	// Pooled reports whether the first batch of a rollout serves only to share statistics among all ranks. nil means
 	// never.
 	Pooled func(v optim.Values) bool
@@ -66,6 +70,9 @@ type Surface interface {
 
 // Target is the prefix of the names of columns that come from the target (shadow) model.
 const Target = "target."
+
+// Earlier is the prefix of the names of the columns that [Policy.Earlier] asks for.
+const Earlier = "earlier."
 
 // Shape describes an environment and its rollouts to an objective.
 type Shape struct {

@@ -106,6 +106,7 @@ var partly = map[string][]smooth{
 	"latency_nas":       {{"{}", "objective.alpha", true}, {"{}", "objective.head.*", false}},
 	"meco":              {{"{gamma: 1e-9}", "fc*", false}},
 	"road":              {{"{tau: 1e9}", "fc*", true}, {"{}", "objective.adversary.*", false}, {"{variant: road}", "objective.ratio.*", false}},
+	"road_features":     {{"{}", "objective.adversary.*", false}, {"{}", "objective.ratio.3.*", false}},
 	"sy_con":            {{"{}", "objective.*", true}, {"{}", "fc*", false}, {"{form: simclr}", "fc*", false}},
 }
 

@@ -101,6 +101,9 @@ func (w *games) layOut() {
 	if greedy := s.Loss.Policy.Greedy; greedy != nil && greedy(s.Loss.Hyper()) {
 		add("", 1, greedyReturn, objective.Target+greedyReturn)
 	}
+	if earlier := s.Loss.Policy.Earlier; earlier != nil && earlier(s.Loss.Hyper()) {
+		w.spec.Columns = append(w.spec.Columns, w.earlierColumns()...)
+	}
 	w.spec.Columns = append(w.spec.Columns, Column{Name: "episodes", Rows: s.Games, Cols: 1 + w.State, Shared: true})
 }
 
@@ -121,6 +124,9 @@ func (w *games) Sample(r *Rollout, m *Models, at Moment) error {
 	case r.Has(greedyReturn):
 		w.playGreedily(r.Column(greedyReturn), m.Now, at.Key)
 		w.playGreedily(r.Column(objective.Target+greedyReturn), m.Reference, at.Key)
+	}
+	if r.Has(objective.Earlier + "mask") {
+		w.keepEarlier(r)
 	}
 	p := w.newPlay(m.Now, w.setup.Games, w.spec.Group, at.Key)
 	widen(p.episodes, r.Column("episodes"))

@@ -180,6 +180,11 @@ func (s *Source) prepare(r *Rollout, m *Models, at Moment) {
 	for _, name := range s.loss.Policy.Prepared {
 		narrow(r.Column(name), b.Get(name).Data())
 	}
+	for _, name := range earlierPrepared {
+		if name = objective.Earlier + name; r.Has(name) {
+			narrow(r.Column(name), b.Get(name).Data())
+		}
+	}
 }
 
 // Draw selects batch number i, of n units, from a rank's rollout and makes it the current batch. It returns the inputs

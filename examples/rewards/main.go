@@ -1,5 +1,5 @@
 // Command rewards shows the functions that judge rewards and policies, on a small Markov
-// decision process: STARC, SharpeRatio@k and Pareto regret.
+// decision process: STARC, SharpeRatio@k and Pareto regret. It also runs an actor-critic with rare switches there.
 package main
 
 import (
@@ -37,7 +37,15 @@ func main() {
 	fmt.Printf("SharpeRatio@3 of exact estimates %.3f, of biased ones %.3f\n", rl.SharpeAtK(truth, truth, behaviour, 3), rl.SharpeAtK(estimates, truth, behaviour, 3))
 	const rounds = 9000
 	low, high := slices.Min(truth), slices.Max(truth)
-	pulled := rl.Exp3P(len(arms), rounds, 1, func(_, arm int) float64 { return (truth[arm] - low) / (high - low) })
-	fmt.Printf("Pareto regret per round of trying each policy in turn %.3f, of EXP3.P %.3f\n",
-		rl.ParetoRegret(arms, []int{0, 1, 2, 3, 4, 5, 6, 7, 8})/9, rl.ParetoRegret(arms, pulled)/rounds)
+	pull := func(_, arm int) float64 { return (truth[arm] - low) / (high - low) }
+	perRound := func(pulled []int) float64 { return rl.ParetoRegret(arms, pulled) / float64(len(pulled)) }
+	fmt.Printf("Pareto regret per round of trying each policy in turn %.3f, of EXP3.P %.3f, of UCB %.3f, of EXP3++ %.3f\n",
+		perRound([]int{0, 1, 2, 3, 4, 5, 6, 7, 8}), perRound(rl.Exp3P(len(arms), rounds, 1, pull)),
+		perRound(rl.UCB(len(arms), rounds, pull)), perRound(rl.Exp3PlusPlus(len(arms), rounds, 1, pull)))
+
+	const episodes = 20000
+	for _, v := range learners {
+		regret, switches := v.learn(p, episodes)
+		fmt.Printf("Actor-critic, %s: regret per episode in each quarter of %d episodes %.3f, %d switches\n", v.name, episodes, regret, switches)
+	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	register := func(name, doc, paper string, defaults map[string]any, settings []string, notes ...string) {
+	register := func(name, doc, paper string, hypers []optim.Hyper, settings []string, notes ...string) {
 		objective.Register(objective.Def{
 			Name: name, Doc: doc, Paper: paper, Notes: notes,
 			Formula: `A move is a token and an episode an answer. With whitened advantages A,
@@ -19,19 +19,24 @@ func init() {
     m + kl_coef·KL(π‖π_start) + vf_coef·½·max((V − R)², (V_clipped − R)²)
 
 A is estimated with lambda, the value targets R with lambda_critic.`,
-			Hypers: withDefaults(tokenHypers, defaults), Columns: onPolicy, Estimate: true, Loss: tokenLoss,
+			Hypers: hypers, Columns: onPolicy, Estimate: true, Loss: tokenLoss,
 			Shadow: func(v optim.Values) optim.ShadowSpec { return optim.ShadowSpec{Reference: v.Float("kl_coef") > 0} },
-			Policy: &objective.Policy{World: "corridor", Sequences: true, Target: true, Settings: append([]string{"batch=8"}, settings...), Check: checkTokens,
+			Policy: &objective.Policy{World: "corridor", Sequences: true, Target: true, Settings: append([]string{"batch=8"}, settings...), Check: checkTokens, Earlier: wholeAnswers,
 				Prepare: estimateTokens, Prepared: []string{"old_values", "advantages", "returns", "finished"},
 				Own: func(v optim.Values, s objective.Shape) []layout.Tensor { return critic.tensors(v, s.Inputs, 1) }},
 		})
 	}
-	register("ppo_token", "PPO for long answers, with a critic or with group advantages", "volcengine/verl trainer/ppo/core_algos.py", nil, nil)
-	register("vc_ppo", "token PPO whose critic is trained first, and on Monte Carlo returns", "arXiv:2503.01491", map[string]any{"lambda_critic": 1.0, "pretrain": 20}, nil,
+	register("ppo_token", "PPO for long answers, with a critic or with group advantages", "volcengine/verl trainer/ppo/core_algos.py", tokenHypers, nil)
+	register("vc_ppo", "token PPO whose critic is trained first, and on Monte Carlo returns", "arXiv:2503.01491", withDefaults(tokenHypers, map[string]any{"lambda_critic": 1.0, "pretrain": 20}), nil,
 		"The paper could not be read; the rule follows its description in VAPO. Pretraining lasts a fixed number of rollouts.")
-	register("t_ppo", "token PPO that learns from windows of unfinished answers", "arXiv:2506.15050", map[string]any{"lambda_critic": 1.0, "finished_only": true}, []string{"world.steps=96"},
-		"Partly pinned: that an unfinished answer keeps the value of its last token is from second-hand summaries.", "The window is world.steps. The critic sees the last window of an answer; the paper's sees all of it.")
+	truncated := append(withDefaults(tokenHypers, map[string]any{"lambda_critic": 1.0, "finished_only": true}),
+		optim.Hyper{Name: "whole_answers", Default: false, Doc: "when an answer ends, the critic also learns from its tokens in earlier windows"})
+	register("t_ppo", "token PPO that learns from windows of unfinished answers", "arXiv:2506.15050", truncated, []string{"world.steps=96"},
+		"Partly pinned: that an unfinished answer keeps the value of its last token is from second-hand summaries.",
+		"The window is world.steps. With whole_answers, all tokens of a finished answer train the critic towards their Monte Carlo returns; that the paper uses all of them is recalled. Without it, the critic sees only an answer's last window.")
 }
+
+func wholeAnswers(v optim.Values) bool { return v["whole_answers"] == true }
 
 var tokenHypers = append([]optim.Hyper{
 	number("clip_low", 0.2, 1e-6, 1, "how far a ratio may fall"), number("clip_high", 0.2, 1e-6, 1, "how far a ratio may rise"), number("dual_clip", 3, 1, 1e9, "greatest ratio that counts where A < 0"),
@@ -55,10 +60,16 @@ func checkTokens(v optim.Values, s objective.Shape) error {
 }
 
 func tokenValues(b *batch) value {
-	if prior := b.Hyper.List("prior"); len(prior) > 0 {
-		b.Put("values", values(b).Add(withOne(b.Get("observations")).Dot(b.Tape().Column(prior))))
-	}
+	b.Put("values", withPrior(b, values(b), "observations"))
 	return values(b)
+}
+
+// withPrior adds the critic's fixed term for the named column of observations to the values v.
+func withPrior(b *batch, v value, observations string) value {
+	if prior := b.Hyper.List("prior"); len(prior) > 0 {
+		return v.Add(withOne(b.Get(observations)).Dot(b.Tape().Column(prior)))
+	}
+	return v
 }
 
 // estimateTokens prepares a rollout answer by answer. An unfinished one keeps the value of its
@@ -83,6 +94,9 @@ func estimateTokens(b *batch) {
 	}
 	b.Put("returns", b.Tape().Column(returns))
 	b.Put("finished", b.Tape().Column(finished))
+	if b.Has(earlier + "rewards") {
+		estimateEarlier(b)
+	}
 	if kind := b.Hyper.String("advantage"); kind != "gae" {
 		b.Put("advantages", perMove(b, groupAdvantages(b, kind == "group")))
 		return
@@ -99,12 +113,7 @@ func whitened(a value) value {
 }
 
 func tokenLoss(b *batch) value {
-	tokenValues(b)
-	counted := mask(b)
-	if b.Hyper.Bool("finished_only") {
-		counted = counted.Mul(b.Get("finished"))
-	}
-	loss := overTokens(b, worseError(b), counted).Scale(b.Float("vf_coef"))
+	loss := tokenCriticLoss(b).Scale(b.Float("vf_coef"))
 	if b.Moment().Epoch < uint64(b.Hyper.Int("pretrain")) {
 		return loss
 	}
@@ -114,6 +123,19 @@ func tokenLoss(b *batch) value {
 		policy = policy.Add(klEstimate(b.Hyper.String("kl"), logp(b).Sub(LogProbability(b, b.Get(objective.Target+"logits"), b.Get("actions")))).Scale(c))
 	}
 	return withEntropy(b, loss.Add(overTokens(b, policy, mask(b))))
+}
+
+func tokenCriticLoss(b *batch) value {
+	tokenValues(b)
+	counted := mask(b)
+	if b.Hyper.Bool("finished_only") {
+		counted = counted.Mul(b.Get("finished"))
+	}
+	if !wholeAnswers(b.Hyper) && !b.Has(earlier+"values") {
+		return overTokens(b, worseError(b), counted)
+	}
+	sums, lengths := earlierErrors(b)
+	return overGames(b, sums.Add(perGame(b, worseError(b).Mul(counted))), lengths.Add(perGame(b, counted)))
 }
 
 // klEstimate estimates the divergence from a reference by the log-ratio d of a sample.
@@ -130,10 +152,17 @@ func klEstimate(kind string, d value) value {
 
 // overTokens aggregates the losses of the tokens that count. Games without any do not count.
 func overTokens(b *batch, loss, counted value) value {
-	sums, lengths := perGame(b, loss.Mul(counted)), perGame(b, counted)
+	if b.Hyper.String("aggregate") == "token-mean" {
+		return meanBy(loss, counted)
+	}
+	return overGames(b, perGame(b, loss.Mul(counted)), perGame(b, counted))
+}
+
+// overGames aggregates each game's sum of losses, given its number of tokens that count.
+func overGames(b *batch, sums, lengths value) value {
 	switch b.Hyper.String("aggregate") {
 	case "token-mean":
-		return meanBy(loss, counted)
+		return sums.Sum().Scale(1 / max(1, lengths.Sum().Float()))
 	case "seq-mean-token-mean":
 		sums = sums.Div(lengths.Plus(1e-8))
 	case "seq-mean-token-sum-norm":

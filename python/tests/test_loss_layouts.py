@@ -83,7 +83,7 @@ class EveryLoss(unittest.TestCase):
             self.assertTrue(got.isfinite() and gradients[0].isfinite().all(), name)
             if not torch.allclose(got, want) or not torch.allclose(*gradients):
                 differ.add(name)
-        self.assertEqual(refuse, {"ctr_welfare", "ensloss", "legendretron", "meco", "nce", "road"})  # They take two classes.
+        self.assertEqual(refuse, {"ctr_welfare", "ensloss", "legendretron", "meco", "nce", "road", "road_features"})  # They take two classes.
         self.assertEqual(differ, {"ldr", "ra_dpo"})  # They take a mean or a quantile over all classes.
 
 

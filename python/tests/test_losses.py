@@ -21,7 +21,7 @@ torch.set_num_threads(1)
 
 # These formulas stop or reverse some gradients on purpose, so finite differences do not apply. Their golden files check the gradients.
 NOT_A_DERIVATIVE = set("cgpo colide correctness_aware cosmo dae_offpolicy ensloss full_step_dpo latency_nas mdpo_off meco online_nash "
-                       "orchestrated_value p3o remax road robust_bellman vas wpo".split())
+                       "orchestrated_value p3o remax road road_features robust_bellman vas wpo".split())
 
 
 @functools.cache
@@ -55,6 +55,8 @@ def example(loss):
               "degree_logits": (2, 4), "features": (16, 3), "observations": (8, 3), "outputs": (8, 2), "reduced_costs": (8, 4), "queue_key": (5, 3)}
     if loss.name == "oko":
         fixed["labels"], n = bits[:6], 6
+    if loss.name == "road_features":
+        shapes["features"] = (8, 3)
     if loss.name == "sy_con":
         shapes.update(q=(8, 3), k=(8, 3))
     if loss.name == "orchestrated_value":

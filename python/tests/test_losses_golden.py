@@ -22,8 +22,8 @@ from test_losses import supported
 
 ROOT = pathlib.Path(__file__).parents[2]
 PACKAGES = ["./objective", "./objective/rl", "./prefer", "./search/graph", "./search/decide"]
-# cloning and sft have no golden file. Those of t_ppo and vc_ppo hold only advantages, those of colide a whole solver, and those of road other networks.
-WITHOUT_CALLS = {"cloning", "colide", "road", "sft", "t_ppo", "vc_ppo"}
+# cloning and sft have no golden file. Those of t_ppo and vc_ppo hold only advantages, those of colide a whole solver, and those of ROAD other networks.
+WITHOUT_CALLS = {"cloning", "colide", "road", "road_features", "sft", "t_ppo", "vc_ppo"}
 # Some files have batches with one class, or with groups of one, which have no gradient and which Python refuses.
 DEGENERATE = re.compile(r"^(comp_sum|active_passive): logits is \d+×1|^(grpo|dr_grpo|ctr_welfare|neural_ndcg): every \w+ has only one row")
 

@@ -75,7 +75,16 @@ var assumptions = []assumption{
 		source, rows, target := get("labels").Rows, get("features").Rows, get("target_domain").Rows
 		return when(rows > 0 && (rows <= source || target > 0 && rows != source+target), "features has %d rows for %d labelled examples", rows, source)
 	}},
-	{"road", "group is 0 or 1", func(_ *formula, get getter) string {
+	{"road_features", "features has a row for each example", func(_ *formula, get getter) string {
+		examples, rows := get("labels").Rows, get("features").Rows
+		return when(rows > 0 && rows != examples, "features has %d rows for %d examples", rows, examples)
+	}},
+	{"t_ppo", "the columns earlier.* have the same number of rows for each environment, in order, padded to whole windows", func(_ *formula, get getter) string {
+		rows := get("earlier.values").Rows
+		differs := func(name string) bool { n := get("earlier." + name).Rows; return n > 0 && n != rows }
+		return when(slices.ContainsFunc([]string{"old_values", "returns", "mask"}, differs), "earlier.values has %d rows, unlike another column", rows)
+	}},
+	{"road road_features", "group is 0 or 1", func(_ *formula, get getter) string {
 		return when(slices.ContainsFunc(get("group").data, outsideUnit), "group has other numbers")
 	}},
 	{"sy_con", "in the form moco, all rows are unit vectors", func(_ *formula, get getter) string {

@@ -38,6 +38,7 @@ var (
 	stepShapes = shapes{
 		{"steps", "actions"}: "logits old_logits target.logits advantage_outputs", {"steps", "outputs"}: "outputs next_outputs target.next_outputs",
 		{"steps", "states"}: "next_states luck_outputs dynamics_outputs", {"steps", "any"}: "observations next_observations actions",
+		{"n·steps", "1"}: "earlier.values earlier.old_values earlier.returns earlier.mask",
 	}
 	// copyLayouts completes the refusal of a column whose rows are copies of the examples.
 	copyLayouts = map[string]string{
