@@ -2,6 +2,7 @@ package main
 
 import (
 	"math"
+	"slices"
 	"testing"
 
 	"tributary/tape/net"
@@ -37,7 +38,7 @@ func TestRewardsOfSymbol(t *testing.T) {
 }
 
 func TestGuidedSymbolApproachesTeacher(t *testing.T) {
-	before, after, err := (&run{ctx: t.Context()}).train("symbol", 25, 0.05, guided.loss)
+	before, after, err := (&run{ctx: t.Context()}).train("symbol", 25, 0.05, guided.loss(symbolStages))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,13 +46,48 @@ func TestGuidedSymbolApproachesTeacher(t *testing.T) {
 		for i := range 100 {
 			n, random := &net.Net{Weights: w}, seeded(0, i)
 			f, x := problem(n, random, "abs", individuals)
-			teacher := teach(random, f, x)
-			student, _ := symbol(n, random, f, x)
-			mean += gap(student, teacher) / 100
+			teacher := teach(random, f, x, symbolStages)
+			student := symbol(n, random, f, x, symbolStages)
+			mean += gap(&student[symbolStages-1].after, &teacher[symbolStages-1]) / 100
 		}
 		return mean
 	}
 	if trained, untrained := meanGap(after), meanGap(before); trained > 0.8*untrained {
 		t.Errorf("the distance from the teacher is %.3f after training and %.3f before", trained, untrained)
+	}
+}
+
+// The planted generator begins a rule with a sum while most of the budget is left, and with a product afterwards.
+func TestSymbolWritesARuleForEachStage(t *testing.T) {
+	const budgetLeft, width = 3, 16
+	declared := &net.Net{}
+	writeRule(declared, seeded(0, 0), make([]float64, 9))
+	planted := net.Weights{}
+	for _, x := range declared.Tensors {
+		planted[x.Name] = make([]float64, x.Len)
+	}
+	planted["start.weight"][budgetLeft], planted["start.bias"][0] = 100, -60
+	planted["choose.weight"][0], planted["choose.weight"][width] = 50, -50
+	n, random := &net.Net{Weights: planted}, seeded(1, 1)
+	f, x := problem(n, random, "abs", individuals)
+	var roots []string
+	for i, s := range symbol(n, random, f, x, symbolStages) {
+		if want := 1 - float64(1+i*moves)/(1+symbolMoves); math.Abs(s.features[budgetLeft]-want) > 1e-12 {
+			t.Errorf("stage %d sees %v of the budget, want %v", i, s.features[budgetLeft], want)
+		}
+		roots = append(roots, s.rule[0])
+	}
+	if !slices.Equal(roots, []string{"+", "+", "*", "*"}) {
+		t.Errorf("the rules begin with %q", roots)
+	}
+}
+
+func TestNAPLearnsItsAcquisitionFunction(t *testing.T) {
+	before, after, err := (&run{ctx: t.Context()}).train("nap", 3, 0.02, nap.loss)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if name := "af_decoder.0.weight"; len(after[name]) == 0 || slices.Equal(before[name], after[name]) {
+		t.Errorf("%s is missing or has not changed", name)
 	}
 }

@@ -1,7 +1,7 @@
 // Command search runs small examples of the papers that need little of a parameter server, each
 // beside a baseline, and the experiments on search and games.
 //
-//	go run ./examples/search orders          # or causal, discovery, margins, neurons, placement, proposers, rates, robust, routes, symbol
+//	go run ./examples/search orders          # or causal, discovery, knapsack, margins, neurons, placement, proposers, rates, robust, routes, symbol
 //	go run ./examples/search papers DIR      # tables of docs/research/papers-search.md, plots into DIR
 package main
 
@@ -24,7 +24,7 @@ import (
 )
 
 var examples = map[string]func(*run) error{
-	"causal": causal, "discovery": discovery, "margins": margins, "neurons": neurons, "orders": orders,
+	"causal": causal, "discovery": discovery, "knapsack": onlineKnapsack, "margins": margins, "neurons": neurons, "orders": orders,
 	"placement": placement, "proposers": proposers, "rates": rates, "robust": robust, "routes": routes, "symbol": symbols,
 }
 

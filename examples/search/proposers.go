@@ -12,7 +12,7 @@ import (
 	"tributary/tape/net"
 )
 
-// proposers trains two networks, each by a job, and asks them about new tasks.
+// proposers trains three networks, each by a job, and asks them about new tasks.
 func proposers(r *run) error {
 	for _, p := range []struct {
 		name, measure string
@@ -22,7 +22,8 @@ func proposers(r *run) error {
 		chance        func(random *rand.Rand) float64
 	}{
 		{"b2opt", "best cost of 60 evaluations", 300, b2optLoss, b2optBest, drawnBest},
-		{"nap", "regret after 4 evaluations", 400, napLoss, napRegret, drawnRegret},
+		{"nap", "regret after 4 evaluations", 400, nap.loss, nap.regret, drawnRegret},
+		{"nap-ei", "regret after 4 evaluations", 400, napWithFormula.loss, napWithFormula.regret, drawnRegret},
 	} {
 		before, after, err := r.train(p.name, p.steps, 0.02, p.loss)
 		if err != nil {
@@ -74,7 +75,17 @@ func draw(random *rand.Rand, logits tape.Value, sum *tape.Value) int {
 // NAP gets one point of a bump, and chooses three more.
 const candidates, asks = 16, 3
 
-var nap = &propose.NAP{Width: 8, Hidden: 16, Layers: 1, Heads: 2, Buckets: 10, Low: -0.1, High: 1.1, Acquisition: "ei", Temperature: 0.1, Top: 5}
+// napModel is a NAP that is trained on bumps.
+type napModel struct{ propose.NAP }
+
+// nap learns its acquisition function, as in the paper. An untrained one ranks at random, so the policy chooses from all
+// candidates. napWithFormula has expected improvement in its place.
+var nap, napWithFormula = newNAP("mlp", candidates), newNAP("ei", 5)
+
+func newNAP(acquisition string, top int) *napModel {
+	return &napModel{propose.NAP{Width: 8, Hidden: 16, Layers: 1, Heads: 2, Buckets: 10, Low: -0.1, High: 1.1,
+		Acquisition: acquisition, AcquisitionWidth: 16, Temperature: 0.1, Top: top}}
+}
 
 func bump(random *rand.Rand) (x [][]float64, y []float64) {
 	x, top := uniform(random, candidates, 1, -2, 2), 4*random.Float64()-2
@@ -89,16 +100,16 @@ func drawnRegret(random *rand.Rand) float64 {
 	return slices.Max(y) - slices.Max(y[:1+asks])
 }
 
-// napEpisode returns the sum of the three losses, and the last regret.
-func napEpisode(n *net.Net, random *rand.Rand) (loss tape.Value, regret float64) {
+// episode returns the sum of the three losses, and the last regret.
+func (m *napModel) episode(n *net.Net, random *rand.Rand) (loss tape.Value, regret float64) {
 	x, y := bump(random)
 	seen, found, taken, values, loss := x[:1:1], y[:1:1], n.Full(1, 0, 0), n.Full(1, 0, 0), n.Number(0)
 	trace := rl.Trace{Terminated: make([]float64, asks), Truncated: make([]float64, asks)}
 	for step := range asks {
-		p, logProbability := nap.Propose(n, seen, found, x, [2]float64{slices.Max(found), float64(step) / asks}), n.Number(0)
+		p, logProbability := m.Propose(n, seen, found, x, [2]float64{slices.Max(found), float64(step) / asks}), n.Number(0)
 		i := draw(random, p.LogPolicy.T(), &logProbability)
 		seen, found, taken, values = append(seen, x[i]), append(found, y[i]), taken.ConcatCols(logProbability), values.ConcatCols(p.Value)
-		regret, loss = slices.Max(y)-slices.Max(found), loss.Add(nap.PredictionLoss(p.Prediction, y).Scale(1.0/asks))
+		regret, loss = slices.Max(y)-slices.Max(found), loss.Add(m.PredictionLoss(p.Prediction, y).Scale(1.0/asks))
 		trace.Rewards = append(trace.Rewards, propose.Reward(1-slices.Max(found)))
 	}
 	trace.Values, trace.Next = values.Data(), append(values.Data()[1:], 0)
@@ -107,12 +118,12 @@ func napEpisode(n *net.Net, random *rand.Rand) (loss tape.Value, regret float64)
 	return loss.Add(miss.Mul(miss).Mean()).Add(propose.PolicyLoss(taken, taken.Detach(), advantages, 0.15)), regret
 }
 
-func napLoss(n *net.Net, random *rand.Rand) tape.Value {
-	loss, _ := napEpisode(n, random)
+func (m *napModel) loss(n *net.Net, random *rand.Rand) tape.Value {
+	loss, _ := m.episode(n, random)
 	return loss
 }
 
-func napRegret(n *net.Net, random *rand.Rand) float64 {
-	_, regret := napEpisode(n, random)
+func (m *napModel) regret(n *net.Net, random *rand.Rand) float64 {
+	_, regret := m.episode(n, random)
 	return regret
 }
