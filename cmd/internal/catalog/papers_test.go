@@ -34,13 +34,13 @@ const (
 This table lists every method that comes from a paper. Its links lead to the formulas and to smaller differences from the papers.
 [Research workloads](README.md) links to the experiments, which show whether a paper's claim is reproduced here.
 
-* **Status.** *Full* means the whole method, not the paper's models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a
-  part could not be checked against the paper's text.
+* **Status.** *Full* means that every algorithm of the paper's abstract runs, in this row or in others with the same title. It does not include the paper's
+  models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a part could not be checked against the paper's text.
 * **Takes.** *PyTorch* is your own model, through [the optimizer](../pytorch.md), [a loss](../reference/python-losses.md), [a federated client](../federated.md) or
   [a tuned script](../search.md). *Data file* is [your data](../data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
 * **Command.** It runs the method on a built-in problem, from the root of the repository. FILE stands for a model, a log of moves or a job file of yours.
 
-| method | kind | source | command | status | takes |
+| method | kind | paper | command | status | takes |
 | --- | --- | --- | --- | --- | --- |
 `
 )
@@ -49,7 +49,7 @@ This table lists every method that comes from a paper. Its links lead to the for
 type paperSection struct {
 	Kind, Command, Input                  string
 	Full                                  []string
-	Simplified, Commands, Settings, Takes map[string]string
+	Simplified, Commands, Settings, Sources, Takes map[string]string
 	Others                                []paperRow
 }
 
@@ -131,7 +131,7 @@ func (s *paperSection) rows(registry map[string]registered) ([]paperRow, error) 
 			return nil, fmt.Errorf("%s: %s is registered: list it as full or simplified", s.Kind, name)
 		}
 	}
-	for _, names := range []map[string]string{s.Commands, s.Settings, s.Takes} {
+	for _, names := range []map[string]string{s.Commands, s.Settings, s.Sources, s.Takes} {
 		for name := range names {
 			if !slices.Contains(listed, name) {
 				return nil, fmt.Errorf("%s: %s has details but no row", s.Kind, name)
@@ -149,7 +149,7 @@ func (s *paperSection) rows(registry map[string]registered) ([]paperRow, error) 
 			return nil, fmt.Errorf("%s: %s is said to take %q, and its signature says %q", s.Kind, name, takes, r.takes)
 		}
 		command := strings.NewReplacer("NAME", name, "WORLD", r.world).Replace(cmp.Or(s.Commands[name], s.Command))
-		rows = append(rows, paperRow{Name: fmt.Sprintf("[`%s`](../%s)", name, r.page), Source: r.source, Takes: takes, Simplified: s.Simplified[name],
+		rows = append(rows, paperRow{Name: fmt.Sprintf("[`%s`](../%s)", name, r.page), Source: cmp.Or(s.Sources[name], r.source), Takes: takes, Simplified: s.Simplified[name],
 			Command: strings.TrimSpace(command + " " + s.Settings[name])})
 	}
 	for _, r := range s.Others {
@@ -164,7 +164,7 @@ func (s *paperSection) rows(registry map[string]registered) ([]paperRow, error) 
 func (r *paperRow) markdown(kind string) string {
 	command, status := "`"+r.Command+"`", "full"
 	if r.Absent != "" {
-		command, status = "", "**absent**: "+r.Absent
+		command, status = "", "**not built**: "+r.Absent
 	} else if r.Simplified != "" {
 		status = "simplified: " + r.Simplified
 	}
@@ -181,7 +181,13 @@ func checkCommand(command string) error {
 	case len(words) < 3:
 		return fmt.Errorf("the command has %d words", len(words))
 	case words[0] == "go":
-		_, err := os.Stat(words[2] + "/main.go")
+		main, err := os.ReadFile(words[2] + "/main.go")
+		if err == nil && words[2] == "./examples/search" && !bytes.Contains(main, []byte(`"`+words[3]+`":`)) {
+			err = fmt.Errorf("there is no example %q", words[3])
+		}
+		return err
+	case words[1] == "run": // The script follows the flag -n and its value.
+		_, err := os.Stat(words[4])
 		return err
 	case words[0] == "python3": // The script must exist, and know the name that it is given.
 		script, err := os.ReadFile(words[1])
@@ -222,6 +228,7 @@ func TestPapersPage(t *testing.T) {
 	if err := decoder.Decode(&sections); err != nil {
 		t.Fatal(err)
 	}
+	titles := readTitles(t)
 	t.Chdir("../../..")
 	all, page := registries(), papersHead
 	var full, simplified, absent int
@@ -232,6 +239,9 @@ func TestPapersPage(t *testing.T) {
 		}
 		delete(all, s.Kind)
 		for _, r := range rows {
+			if r.Source, err = titles.cite(s.Kind, r); err != nil {
+				t.Error(err)
+			}
 			switch page += r.markdown(s.Kind); {
 			case r.Absent != "":
 				absent++
@@ -249,8 +259,11 @@ func TestPapersPage(t *testing.T) {
 	for kind := range all {
 		t.Errorf("testdata/papers.yaml has no section of the kind %s", kind)
 	}
-	page += fmt.Sprintf("\nOf these %d rows, %d are full, %d simplified and %d absent. A paper may have several rows.\n", full+simplified+absent, full, simplified, absent)
-	pagetest.Keep(t, "docs/research/papers.md", page)
+	if rows := titles.unused(); len(rows) > 0 {
+		t.Errorf("testdata/titles.yaml names rows that do not exist: %q", rows)
+	}
+	page += fmt.Sprintf("\nOf these %d rows, %d are full, %d simplified and %d not built. A paper may have several rows.\n", full+simplified+absent, full, simplified, absent)
+	pagetest.Keep(t, "docs/research/papers.md", page+papersWithoutRows)
 }
 
 func TestPapersChecksCanFail(t *testing.T) {
@@ -268,7 +281,7 @@ func TestPapersChecksCanFail(t *testing.T) {
 	}
 	for _, command := range []string{
 		"go run ./examples/none", "tributary up --set optimizer.rule=none_such", "tributary up --set objective=ctr_welfare --set data.name=digits",
-		"python3 examples/papers/pytorch/claims.py none",
+		"python3 examples/papers/pytorch/claims.py none", "go run ./examples/search none", "tributary run -n 1 examples/pytorch/none.py",
 	} {
 		if checkCommand(command) == nil {
 			t.Errorf("%s was accepted", command)

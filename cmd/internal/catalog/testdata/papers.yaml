@@ -1,15 +1,16 @@
 # The source of docs/research/papers.md. TestPapersPage checks it against the registries and writes the page with -update.
 #
 # A section names every entry of its registry, in `full` or in `simplified`. In `command`, NAME stands for the entry and
-# WORLD for the environment of an objective. `settings` are appended to the command, and `commands` and `takes` replace
-# the section's values. `others` are methods without an entry of their own.
+# WORLD for the environment of an objective. `settings` are appended to the command, `commands` and `takes` replace
+# the section's values, and `sources` replace the registry's. `others` are methods without an entry of their own. Every row
+# also needs its paper's title in titles.yaml.
 
 - kind: update rule
   command: tributary up --set optimizer.rule=NAME
   input: PyTorch, data file
   full: [adadelta, adafactor, adagrad, adahessian, adam, adam_lazy, adamax, adamp, adamw, adamw_paper, ag_nonconvex, amsgrad, c_adamw, c_lion, delayed_nesterov,
     dot, dsgd, exadam, exp_gradient, extragradient, fedadagrad, fedadam, feddyn, fedyogi, ftrl, gravity, lamb, lamb_clip, lion, mime_lite, moe_bias, momo,
-    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, o2nc, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, sania_hutchinson, scaffold,
+    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, sania_hutchinson, scaffold,
     schedule_free_adamw, schedule_free_sgd, sgd, sgdp, sgdw, sophia_g, swats, torch_adafactor, yogi]
   simplified:
     aog: the formula is recalled
@@ -18,8 +19,9 @@
     l2o_pa: without the authors' weights; the example trains a small network
     learned: without the authors' weights; the example trains a small network
     mu_lo: without the authors' weights; the example trains a small network, and `model.kind=mup` is the model in μP
+    o2nc: the optimistic variant is missing
     optex: all ranks take the gradient at the last point of a chain, not at its points in parallel; the base rule is gradient descent
-    optimistic: two of the step sizes are recalled
+    optimistic: two of the step sizes are recalled, and the ensemble for dynamic regret is missing
     spider: the steps have a fixed length, and the last parameters are the result
   commands:
     aog: tributary up --set objective=saddle
@@ -37,6 +39,9 @@
     moe_bias: tributary rules moe_bias
     mu_lo: go run ./examples/learned -rule mu_lo -mup FILE
     scaffold: tributary simulate examples/federated/stragglers.yaml --set strategy=SCAFFOLD
+  sources:
+    sgd: Robbins and Monro, 1951; as in torch/optim/sgd.py
+    spider: Fang et al., NeurIPS 2018, arXiv:1807.01695; Chen et al., ICML 2023, arXiv:2303.02854
   takes:
     cgo: PyTorch, built-in problem
     exp_gradient: PyTorch, built-in problem
@@ -52,7 +57,7 @@
        takes: your gradient function in numpy, simplified: "the base rule is gradient descent, and each push is as large as the history"}
     - {name: μP, source: "Yang et al., arXiv:2203.03466", command: tributary up --set model.kind=mup, takes: data file,
        simplified: "only an mlp, in the form of μLO; only `mu_lo` scales the steps of hidden matrices"}
-    - {name: USEFUL, command: tributary up --set data.upsample=FILE, takes: data file}
+    - {name: USEFUL, source: "arXiv:2404.17768", command: tributary up --set data.upsample=FILE, takes: data file}
     - {name: "Optimistic mirror descent, exp-concave", source: "Chen et al., arXiv:2302.04552", simplified: the step size is recalled,
        command: "tributary up --set objective=saddle --set 'optimizer={rule: optimistic, hyper: {mode: exp_concave}, project: ball}'"}
 
@@ -61,9 +66,10 @@
   input: PyTorch, data file
   full: [a_gem, adaptive_clipping, agnostic, aligned_mtl, arc, bloop, bulyan, cagrad, centered_clipping, config, config_pair, consensus, constant, dualproj,
     fedbuff, fednova, fltrust, gem, geometric_median, graddrop, group_dro, imtl_g, krum, m_config, mda, mean, mean_around_median, median, mgda, min_norm,
-    monna, multi_krum, nash_mtl, nnm, norm_clipping, paretoda, pcgrad, prospect, qffl, random, rda, smea, spectral_risk, sum, trimmed_mean, upgrad]
+    monna, multi_krum, nash_mtl, nnm, norm_clipping, pcgrad, prospect, qffl, random, rda, smea, spectral_risk, sum, trimmed_mean, upgrad]
   simplified:
     igb: the second version, which learns the weights by reinforcement, is absent
+    paretoda: only the linear program; ParetoDA below has the target loss and its refinement
   settings:
     bulyan: --set ranks=7
     config_pair: --set ranks=2
@@ -74,6 +80,9 @@
     fednova: tributary simulate examples/federated/stragglers.yaml --set strategy=FedNova
     qffl: tributary simulate examples/federated/stragglers.yaml --set strategy=QFedAvg
   takes: {fednova: data file, qffl: data file}
+  others:
+    - {name: ParetoDA, source: "Lv et al., NeurIPS 2021, arXiv:2112.04137", command: tributary run -n 1 examples/pytorch/pareto_da.py, takes: built-in problem,
+       simplified: "the refinement follows the abstract's Bayes rule, from which the authors' code differs"}
 
 - kind: federated
   command: tributary simulate examples/federated/stragglers.yaml --set strategy=NAME
@@ -86,15 +95,16 @@
     - {name: DiLoCo, source: "Douillard et al., arXiv:2311.08105", command: tributary simulate examples/diloco/learners.yaml}
     - {name: "[DP-FedAvg](../privacy.md)", source: "McMahan et al., arXiv:1710.06963",
        command: "tributary simulate FILE --set 'privacy={epsilon: 2, delta: 1e-4, clip: 1}'"}
-    - {name: SSO, command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: data file}
+    - {name: SSO, source: "arXiv:2302.02607", command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: data file}
     - {name: "Decentralised SGD, with annealing", source: "Swenson et al., JMLR 2022", command: tributary simulate FILE --set decentralized.rule=dsgd_annealed,
        takes: data file}
-    - {name: "D-PSGD, adapt-then-combine, gradient tracking", command: tributary simulate FILE --set decentralized.rule=gradient_tracking, takes: data file}
+    - {name: "D-PSGD, adapt-then-combine, gradient tracking", source: "arXiv:1705.09056; Sayed, arXiv:1205.4220; Nedić et al., arXiv:1607.03218",
+       command: tributary simulate FILE --set decentralized.rule=gradient_tracking, takes: data file}
 
 - kind: loss
   command: tributary up --set objective=NAME
-  full: [acls, active_passive, aldr, aqc, cdan, colide, comp_sum, cosmo, dann, ensloss, gmadl, ldr, legendretron, madl, mbls, meco, nash, nce,
-    neural_consolidation, neural_ndcg, oko, optimality_margin, rationale_contrastive, saddle, score, voice_grpo]
+  full: [acls, active_passive, aldr, aqc, cdan, colide, comp_sum, cosmo, dann, ensloss, gmadl, ldr, legendretron, madl, mbls, meco, nce,
+    neural_consolidation, neural_ndcg, oko, optimality_margin, rationale_contrastive, saddle, score]
   simplified:
     antidote: the loss is recalled; counterparts are rows of another group, and Antidote data below generates them
     cfg_diffusion: the formula is recalled
@@ -102,8 +112,11 @@
     correctness_aware: copies are shifted, blurred or noisy, not rotated or recoloured; from PyTorch you pass their logits
     ctr_welfare: the formula is recalled
     latency_nas: a job searches the width of one layer; Latency-aware DARTS below searches cells
-    road: the adversary sees score and group but not the features, and all networks move in each step
+    nash: the bandit search on this loss is missing
+    road: the closed-form variant BROAD, and all networks move in each step; `road_features` learns its ratios from the features
+    road_features: all networks move in each step, and with hidden layers the ratios read the last one, not the inputs
     sy_con: views are made by noise and masks, and the predictor is linear
+    voice_grpo: only the loss; VoiceGRPO below has the model
   commands:
     madl: tributary rules --objective madl
     meco: go run ./examples/density
@@ -120,6 +133,8 @@
     neural_consolidation: --set model.kind=softmax
     neural_ndcg: --set data.name=lists
     road: --set data.name=applicants
+    road_features: --set data.name=applicants --set model.kind=softmax
+    sy_con: --set objective.past=FILE
   takes:
     antidote: PyTorch, data file
     cdan: PyTorch, data file
@@ -131,6 +146,10 @@
   others:
     - {name: SDAT, source: "Rangwani et al., arXiv:2206.08213", takes: "PyTorch, data file",
        command: "tributary up --set objective=cdan --set optimizer.rule=sam --set 'optimizer.hyper.only=[\"fc*\"]'"}
+    - {name: VoiceGRPO, source: enkhtogtokh/voicegrpo, command: tributary run -n 1 examples/pytorch/voice_moe.py --data dataset/digits/digits.csv.gz,
+       takes: your CSV file, simplified: "the examples of a batch do not attend to each other, as they do in the authors' code"}
+    - {name: In-context learning, source: "Kirsch et al., arXiv:2212.04458", command: tributary run -n 1 examples/pytorch/in_context.py, takes: built-in problem,
+       simplified: "built from the abstract and two replications; the variance of the projections is recalled"}
     - {name: Direct acquisition, source: "Zhao, Jiang and Chen, arXiv:2402.06045", command: go run ./examples/labels, takes: built-in problem,
        simplified: "the formula is recalled, and the surrogate is ours: clusters of the unlabelled pool"}
     - {name: Antidote data, source: "Li, Xia and Liu, ICML 2023, arXiv:2211.15897", command: tributary run -n 1 examples/pytorch/antidote.py, takes: built-in problem,
@@ -148,19 +167,19 @@
   command: tributary up --set world=WORLD --set objective=NAME
   full: [a2c, cloning, dae, dpo_drift, itakura_saito, mdpo, orchestrated_value, ppo, ppo_token, sample_dropout]
   simplified:
-    ailboost: discriminator and policy move in every update, not in turns
+    ailboost: discriminator and policy move in every update, not in turns; the ensemble of policies is missing, so the result is the last policy
     aro_ddpg: critics, policy and target move in every update, and exploration noise is independent
-    d_ppo: the rule for dropping samples is our reading of the abstract
-    dae_offpolicy: the model of transitions is a table, not a conditional VAE
+    d_ppo: a namesake with a rule of our own; D-PPO below has the paper's
+    dae_offpolicy: the conditional VAE is missing: the model of transitions is a table, for one-hot states only
     ippo: the paper is recalled; the loss follows the MAPPO code
-    lpo_drift: the learnt weights are not published, and without weights it is PPO
+    lpo_drift: the learnt weights are not published, and without weights it is PPO; `go run ./examples/search discovery` runs its meta-learning, with other inputs, so those weights do not fit here
     mahalo: one update moves all networks, and their weights are not bounded
     mdpo_off: the old policy is a moving average, not a periodic copy
     meta_gradient: it differentiates an SGD step of a linear policy and does not sample again; Outer value function below does
     oppo: the encoder is a mean and the policy is linear in the context, not transformers
     rl4co: a small version of the benchmark, with one attention model, tours and routing with a capacity
-    robust_bellman: the robust forms are derived, not checked against the paper
-    t_ppo: built from summaries; the critic sees only the last window
+    robust_bellman: the robust forms are derived, not checked against the paper; jobs do control, and off-policy prediction exists only as the loss, with one output and the column `importance`
+    t_ppo: built from summaries; that the critic learns from all tokens of a finished answer is recalled
     ta_lpg: without the authors' weights; the example evolves its own on corridors, and also the recalled TA-LPO
     trpo: exact for one client; several take the mean of their steps
     vagram: one model of one step, not an ensemble inside MBPO
@@ -173,37 +192,54 @@
     cloning: --set world.stored=FILE
     mahalo: --set world.stored=FILE
     oppo: --set world.stored=FILE
+    t_ppo: --set objective.hyper.whole_answers=true
+  sources:
+    sample_dropout: Lin et al., arXiv:2302.02299
   takes: {cloning: "PyTorch, data file (a log of moves)", mahalo: data file (a log of moves), oppo: data file (a log of moves)}
   others:
     - {name: A3C, source: "Mnih et al., arXiv:1602.01783", command: tributary up --set world=cartpole --set objective=a2c --set staleness=-1,
        takes: "PyTorch, built-in problem"}
-    - {name: APG, source: "Hao et al., arXiv:2305.15193", absent: "only the abstract could be read; `model.init` continues a trained policy with PPO"}
+    - {name: D-PPO, source: "Xie et al., arXiv:2310.20380", command: tributary run -n 1 examples/pytorch/ppo.py --env CartPole-v1 --drop 0.2,
+       takes: your Gymnasium environment, simplified: the rule for dropping samples is recalled}
     - {name: CAMRL, source: huanghanchi/CAMRL, command: go run ./examples/curriculum,
-       simplified: "the tasks are small tables with exact policy gradients, not soft actor-critic; the published code does not run"}
+       simplified: "the tasks are small tables with exact policy gradients, not soft actor-critic; the optional ranking term from given priors is missing; the published code does not run"}
     - {name: Outer value function, source: "Bonnet, Midgley and Laterre, arXiv:2211.10550", command: tributary run -n 1 examples/pytorch/meta_discount.py,
        simplified: "the toy experiment with exact values, in which only the first move is sampled; no bootstrapped meta-gradients"}
-    - {name: EPIC, command: go run ./examples/rewards}
-    - {name: STARC, command: go run ./examples/rewards, simplified: the formula is recalled}
-    - {name: SharpeRatio@k, command: go run ./examples/rewards}
-    - {name: Pareto regret, command: go run ./examples/rewards, simplified: "the measure and EXP3.P on one objective, not checked against the paper"}
+    - {name: EPIC, source: "Gleave et al., ICLR 2021", command: go run ./examples/rewards}
+    - {name: STARC, source: "arXiv:2309.15257", command: go run ./examples/rewards, simplified: the formula is recalled}
+    - {name: SharpeRatio@k, source: hakuhodo-technologies/scope-rl, command: go run ./examples/rewards}
+    - {name: Pareto regret, source: "Xu and Klabjan, ICML 2023", command: go run ./examples/rewards,
+       simplified: "both algorithms are recalled: UCB or EXP3.P on one objective if the setting is known, and EXP3++ if it is not"}
+    - {name: Actor-critic with rare switches, source: "Tan, Fan and Wei, arXiv:2505.03710", command: go run ./examples/rewards,
+       simplified: "for tables, not for general function classes; the size of the bonus, and switching by counts beside it, are our choices"}
+    - {name: APG, source: "Hao et al., arXiv:2305.15193", absent: "its formulas could not be read; `model.init` continues a trained policy with PPO"}
+    - {name: Log-barrier FTRL for adversarial MDPs, source: "Dai, Luo, Wei and Zimmert, ICML 2023", absent: its formulas could not be read}
+    - {name: Equilibria of Markov games, source: "Xiong, Liu, Wang and Yang, ICLR 2024", absent: its formulas could not be read}
+    - {name: Low-switching policy gradient, source: "Li, Wang, Cheng and Yang, ICML 2023, arXiv:2306.09554",
+       absent: "its formulas could not be read; `lpo_drift` is a namesake from another paper"}
+    - {name: OMG-CMDP!, source: "Levy, Cohen, Cassel and Mansour, ICML 2023", absent: its formulas could not be read}
+    - {name: Adversarial linear MDPs, source: "Liu, Wei and Zimmert, ICLR 2024, arXiv:2310.11550", absent: its formulas could not be read}
 
 - kind: preferences
   command: tributary up --set world=WORLD --set objective=NAME
-  full: [a_star_po, apa, asft, bradley_terry, cgpo, disco, discopop, dmpo, dpo, dr_grpo, f_dpo, grpo, inpo, irpo, modpo, online_nash, orpo, pqm, ra_dpo,
-    remax, rpg, rpo, sft, simpo, smpo_diffusion, spo_segment, sppo, step_spo, trpa, vas, wpo]
+  full: [a_star_po, apa, asft, bradley_terry, disco, dmpo, dpo, dr_grpo, f_dpo, grpo, inpo, irpo, modpo, online_nash, orpo, pqm, ra_dpo,
+    remax, rpg, rpo, sft, simpo, smpo_diffusion, spo_segment, sppo, step_spo, trpa, wpo]
   simplified:
-    degree: built from the abstract and a summary; the number of degrees, the head and its weight are ours
+    cgpo: the three optimizers, for one task; CGPO with several tasks is below
+    degree: built from the abstract and a summary; the number of degrees, the head and its weight are ours, and only DPO can be the base loss
     difficulty_prior: built from the abstract; the weighting, the thresholds and the hint are ours, and prompts have no images
+    discopop: only the loss that was found; DiscoPOP's search is below
     dno: the default of eta is recalled
     full_step_dpo: the reward model's labels and the choice of pairs are recalled
     gamma_po: a large batch replaces the queue
-    gcpo: the sizes of the rewards are recalled
+    gcpo: the sizes of the rewards are recalled; it trains on the two contrasted groups, and the paper, as recalled, on a third
     ipl: one Q network, and no unlabelled replay data
     mpo: the absolute value is recalled
     p3o: the forms of the clip are recalled
     seppo: the formula is from reviews, and the uniform draw of a reference in each iteration is recalled
     shiq: derived from summaries
     srpo: the formula is derived, and the prompt for revisions is ours
+    vas: one reward; the row for several rewards is below
     vpo: the default of alpha is recalled
   commands:
     degree: python3 examples/papers/pytorch/claims.py degree
@@ -212,9 +248,24 @@
     seppo: python3 examples/papers/pytorch/claims.py seppo
     srpo: python3 examples/papers/pytorch/claims.py srpo
     step_spo: python3 examples/papers/pytorch/claims.py step_spo
+  sources:
+    degree: Li et al., Findings of EMNLP 2024, arXiv:2409.17791
+    dmpo: Shi et al., EMNLP 2024, arXiv:2406.14868
+    full_step_dpo: Xu et al., arXiv:2502.14356
+    inpo: Zhang et al., ICLR 2025, arXiv:2407.00617
+    seppo: Zhang et al., arXiv:2410.05255
+    srpo: Choi et al., ICLR 2025, arXiv:2406.01660
+    vpo: Cen et al., ICLR 2025, arXiv:2405.19320
   others:
-    - {name: IPO, command: tributary up --set world=letters --set objective=dpo --set objective.hyper.link=ipo, takes: "PyTorch, built-in problem"}
-    - {name: Ranking accuracy, source: "Chen et al., NeurIPS 2024", takes: "PyTorch, built-in problem",
+    - {name: CGPO with several tasks, source: "Xu et al., 2024", command: python3 examples/papers/pytorch/claims.py cgpo, takes: your language model,
+       simplified: "the weighted sum of the tasks' losses is recalled"}
+    - {name: DiscoPOP's search, source: "Lu et al., 2024", command: python3 examples/papers/pytorch/claims.py discopop, takes: your language model,
+       simplified: "proposals are arithmetic formulas, not Python; you supply the model that proposes them, and the command has scripted ones"}
+    - {name: Value augmented sampling with several rewards, source: "Han et al., 2024", command: python3 examples/papers/pytorch/claims.py vas,
+       takes: your language model}
+    - {name: IPO, source: "Azar et al., AISTATS 2024",
+       command: tributary up --set world=letters --set objective=dpo --set objective.hyper.link=ipo, takes: "PyTorch, built-in problem"}
+    - {name: Ranking accuracy, source: "Chen et al., NeurIPS 2024", takes: "PyTorch, built-in problem", simplified: the measure of a pair's difficulty is missing,
        command: tributary up --set world=letters --set objective=dpo --set objective.hyper.reference_weight=1.25}
     - {name: RSO, source: "Liu et al., ICLR 2024", command: tributary up --set world=letters --set objective=dpo --set world.hyper.candidates=64
         --set world.hyper.pairing=tournament --set world.games=16 --set batch=16}
@@ -222,15 +273,17 @@
         --set objective.hyper.beta=0.025 --set world.hyper.oracle=cycle --set world.hyper.from=mixture --set optimizer.hyper.lr=0.002}
     - {name: EGPO, source: "Zhou et al., COLM 2025", simplified: "plain gradient steps, not an adaptive rule", command: tributary up --set world=letters
         --set objective=online_nash --set objective.hyper.algorithm=egpo --set optimizer.rule=extragradient --set optimizer.hyper.lr=0.01}
-    - {name: APO, source: "He, Yuan and Gu, 2024", simplified: that the weights are extrapolated is recalled, takes: "PyTorch, built-in problem",
+    - {name: APO, source: "He, Yuan and Gu, arXiv:2410.06293", simplified: that the weights are extrapolated is recalled, takes: "PyTorch, built-in problem",
        command: tributary up --set world=letters --set objective=dpo --set objective.hyper.beta=1 --set optimizer.shadow.rate=1
         --set optimizer.shadow.every=100 --set optimizer.shadow.extrapolate=0.3}
-    - {name: Reward-model ensembles, source: "Coste et al., ICLR 2024", simplified: the members are linear,
+    - {name: Reward-model ensembles, source: "Coste et al., ICLR 2024", simplified: "the members are linear, and the command has GRPO where the paper has PPO",
        command: tributary up --set world=letters --set objective=grpo --set world.hyper.oracle=pairs --set world.hyper.reward_model=wco}
-    - {name: CHARM, source: "Zhu et al., 2025", simplified: two rated writers,
+    - {name: CHARM, source: "Zhu et al., 2025", simplified: two rated writers; no command prints the Mismatch Degree,
        command: tributary up --set world=letters --set objective=dpo --set world.hyper.reward_model=charm --set world.hyper.length_bias=0.6}
     - {name: AceCoder, source: "Zeng et al., 2025", simplified: "the requests to the models are ours, and it is measured only on a toy language",
        command: python3 examples/papers/pytorch/claims.py acecoder, takes: "PyTorch, built-in problem"}
+    - {name: AceCoder's reinforcement learning, source: "Zeng et al., 2025", command: python3 examples/papers/pytorch/claims.py acecoder_grpo,
+       takes: your language model, simplified: "it uses GRPO, where the authors use REINFORCE++"}
     - {name: Rewards-in-Context, source: "Yang et al., ICML 2024", simplified: three grades for each of two rewards,
        command: tributary up --set world=letters --set objective=sft --set world.hyper.oracle=contexts}
 
@@ -238,24 +291,30 @@
   command: tributary up --set estimate=NAME
   input: PyTorch, data file
   takes: {coordinates: data file}
-  full: [consensus, coordinates, directions, ranking]
+  full: [consensus, directions, ranking]
+  simplified:
+    coordinates: the reuse of features, which only saves time, is missing
 
 - kind: search
   command: tributary tune --over optimizer.hyper.lr=1e-4..1 --by NAME
   input: PyTorch, data file
   full: [config, consensus, grid, improvement, race, random, swarm]
+  sources: {race: DOTBielefeld/ACBand}
   others:
-    - {name: Loss landscapes, command: tributary landscape FILE, takes: data file}
+    - {name: Loss landscapes, source: "arXiv:1712.09913", command: tributary landscape FILE, takes: data file}
     - {name: Curvature and warm-up, source: "arXiv:2110.04369", command: tributary curvature FILE, takes: data file}
     - {name: Perceptron of optimality margins, source: "Sun et al., arXiv:2301.11260", command: go run ./examples/search margins, takes: built-in problem}
-    - {name: TOPO, command: go run ./examples/search orders, takes: built-in problem}
-    - {name: A swarm per neuron, command: go run ./examples/search neurons, takes: built-in problem, simplified: the method is reconstructed}
-    - {name: CBO-MW, command: go run ./examples/search causal, takes: built-in problem, simplified: a grid replaces the inner search}
+    - {name: TOPO, source: "Deng et al., ICML 2023, arXiv:2305.17277", command: go run ./examples/search orders, takes: built-in problem}
+    - {name: A swarm per neuron, source: "arXiv:2412.05667", command: go run ./examples/search neurons, takes: built-in problem, simplified: the method is reconstructed}
+    - {name: CBO-MW, source: "arXiv:2307.16625", command: go run ./examples/search causal, takes: built-in problem,
+       simplified: a grid replaces the inner search; the variant for combinatorial actions is missing}
     - {name: SurCo, source: "Ferber et al., ICML 2023, arXiv:2210.12547", command: go run ./examples/search routes, takes: built-in problem}
-    - {name: Neur2RO, command: go run ./examples/search robust, takes: built-in problem, simplified: projected ascent over four items replaces the adversary's integer program}
+    - {name: Neur2RO, source: "Dumouchelle et al., arXiv:2310.04345",
+       command: go run ./examples/search robust, takes: built-in problem, simplified: projected ascent over four items replaces the adversary's integer program}
     - {name: Dynamic algorithm configuration, source: "Adriaensen et al., JAIR 2022, arXiv:2205.13881", command: tributary run -n 1 examples/pytorch/rate_control.py,
        takes: built-in problem, simplified: "only the learning rate; the state and the instances are ours"}
-    - {name: B2Opt, command: go run ./examples/search proposers, takes: built-in problem}
+    - {name: B2Opt, source: "Li et al., arXiv:2304.11787", command: go run ./examples/search proposers, takes: built-in problem}
     - {name: Symbol, source: "Chen et al., ICLR 2024, arXiv:2402.02355", command: go run ./examples/search symbol, takes: built-in problem,
-       simplified: "all three strategies, with a smaller generator that writes one rule for a whole run"}
-    - {name: NAP, command: go run ./examples/search proposers, takes: built-in problem}
+       simplified: "all three strategies, with a smaller generator, 4 stages in a run, and one update for each rollout"}
+    - {name: NAP, source: "Maraval et al., NeurIPS 2023, arXiv:2305.15930", command: go run ./examples/search proposers, takes: built-in problem}
+    - {name: Time-fair knapsack, source: adamlechowicz/fair-knapsack, command: go run ./examples/search knapsack, takes: built-in problem}
