@@ -60,12 +60,7 @@ func TestGuidedSymbolApproachesTeacher(t *testing.T) {
 // The planted generator begins a rule with a sum while most of the budget is left, and with a product afterwards.
 func TestSymbolWritesARuleForEachStage(t *testing.T) {
 	const budgetLeft, width = 3, 16
-	declared := &net.Net{}
-	writeRule(declared, seeded(0, 0), make([]float64, 9))
-	planted := net.Weights{}
-	for _, x := range declared.Tensors {
-		planted[x.Name] = make([]float64, x.Len)
-	}
+	planted := net.Weights{"start.weight": make([]float64, width*9), "start.bias": make([]float64, width), "choose.weight": make([]float64, 32*width)}
 	planted["start.weight"][budgetLeft], planted["start.bias"][0] = 100, -60
 	planted["choose.weight"][0], planted["choose.weight"][width] = 50, -50
 	n, random := &net.Net{Weights: planted}, seeded(1, 1)
