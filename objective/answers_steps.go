@@ -18,7 +18,7 @@ func init() {
 		Name:  "dmpo",
 		Doc:   "DPO for answers of several turns, of which the early ones count more",
 		Paper: "Shi et al., EMNLP 2024",
-		Formula: `The logistic loss of dpo, with the log-ratio of a token in turn j of n weighted by
+		Formula: `The logistic loss of dpo, with the log-ratio of a token in turn j of n, counted from 0, weighted by
 
     gammaʲ·(1 − gammaⁿ⁻ʲ)/(1 − gammaⁿ), or (n − j)/n for gamma 1`,
 		Hypers:  []optim.Hyper{strength(0.1), number("gamma", 0.7, 1e-9, 1, "discount of a turn")},

@@ -61,7 +61,8 @@
 - name: groups
   measure: gap between the groups' acceptance rates
   set: [data.name=applicants, "model.hidden=[16]"]
-  variants: [*plain, {name: road, set: [objective=road]}, {name: road with lambda 3, set: [objective=road, objective.hyper.lambda=3]}]
+  variants: [*plain, {name: road, set: [objective=road]}, {name: road with lambda 3, set: [objective=road, objective.hyper.lambda=3]},
+    {name: road_features, set: [objective=road_features]}]
 - name: guidance
   measure: guided samples near their centre
   set: [data.name=circle, "model.hidden=[64, 64]", steps=600, objective=cfg_diffusion]
@@ -88,6 +89,13 @@
   variants:
     - {name: fine-tuning, then: ["aggregate={rule: constant, hyper: {weights: [0, 1]}}"]}
     - {name: gem, then: [aggregate.rule=gem]}
+    - {name: replay, then: ["aggregate={rule: constant, hyper: {weights: [0.5, 0.5]}}"]}
+    - {name: gem with replay, then: [aggregate.rule=gem, aggregate.hyper.replay=0.5]}
+- name: instances
+  measure: accuracy
+  set: [data.keep=1024, ranks=16, batch=1, "model.hidden=[32]", "optimizer={rule: sgd, hyper: {lr: RATE}}", steps=128]
+  rates: [0.03, 0.1, 0.3, 1, 3]
+  variants: [{name: mean}, {name: upgrad, set: [aggregate.rule=upgrad]}]
 - name: consolidation
   measure: accuracy
   set: ["model={kind: softmax, hidden: []}", ranks=1]

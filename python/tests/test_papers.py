@@ -26,6 +26,8 @@ LOSSES = ("loss", "preferences", "reinforcement learning")
 SETTINGS = {
     "Optimistic mirror descent, exp-concave": {"optimizer.rule": "optimistic", "optimizer.hyper.mode": "exp_concave", "optimizer.project": "ball"},
     "SDAT": {"objective": "cdan", "optimizer.rule": "sam"},
+    "Replay with projection": {"aggregate.rule": "a_gem", "aggregate.hyper.replay": 0.5, "ranks": 3},
+    "Jacobian descent by instance": {"aggregate.rule": "upgrad", "ranks": 16},
     "AceCoder": {"objective": "bradley_terry"},
     "APO": {"objective": "dpo", "optimizer.shadow": {"rate": 1, "every": 2, "extrapolate": 0.3, "reference": True}},
     "DP-FedAvg": {"privacy": {"epsilon": 2, "delta": 1e-4, "clip": 1}},
@@ -42,10 +44,10 @@ def rows(*kinds):
         if len(cells) == 6 and cells[5].startswith("PyTorch") and (cells[1] in kinds or not kinds):
             name, words = re.sub(r"\[`?|`?\]\(.*", "", cells[0]), shlex.split(cells[3].strip("`"))
             settings = dict(after.split("=", 1) for word, after in zip(words, words[1:]) if word == "--set")
-            settings = {key: json.loads(x) if re.fullmatch(r"[-\d.]+", x) else x for key, x in settings.items()}
+            settings = {key: json.loads(x) if re.fullmatch(r"[-\d.]+|true", x) else x for key, x in settings.items()}
             if cells[1] == "update rule" and cells[0].startswith("[`"):
                 settings = {"optimizer.rule": name}
-            elif cells[1] == "aggregation":
+            elif cells[1] == "aggregation" and cells[0].startswith("[`"):
                 settings = {"aggregate.rule": name, "ranks": settings.get("ranks", 3)}
             found.append((name, SETTINGS.get(name, settings)))
     return [row for row in found if row[0] not in ELSEWHERE]

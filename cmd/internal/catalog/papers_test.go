@@ -47,10 +47,10 @@ This table lists every method that comes from a paper. Its links lead to the for
 
 // paperSection is an element of testdata/papers.yaml, which describes its fields.
 type paperSection struct {
-	Kind, Command, Input                  string
-	Full                                  []string
+	Kind, Command, Input                           string
+	Full                                           []string
 	Simplified, Commands, Settings, Sources, Takes map[string]string
-	Others                                []paperRow
+	Others                                         []paperRow
 }
 
 // paperRow is a row of docs/research/papers.md. It is the full method if Simplified and Absent are empty.

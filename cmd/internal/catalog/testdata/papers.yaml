@@ -10,7 +10,7 @@
   input: PyTorch, data file
   full: [adadelta, adafactor, adagrad, adahessian, adam, adam_lazy, adamax, adamp, adamw, adamw_paper, ag_nonconvex, amsgrad, c_adamw, c_lion, delayed_nesterov,
     dot, dsgd, exadam, exp_gradient, extragradient, fedadagrad, fedadam, feddyn, fedyogi, ftrl, gravity, lamb, lamb_clip, lion, mime_lite, moe_bias, momo,
-    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, sania_hutchinson, scaffold,
+    momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, scaffold,
     schedule_free_adamw, schedule_free_sgd, sgd, sgdp, sgdw, sophia_g, swats, torch_adafactor, yogi]
   simplified:
     aog: the formula is recalled
@@ -22,6 +22,7 @@
     o2nc: the optimistic variant is missing
     optex: all ranks take the gradient at the last point of a chain, not at its points in parallel; the base rule is gradient descent
     optimistic: two of the step sizes are recalled, and the ensemble for dynamic regret is missing
+    sania_hutchinson: the start of the average of samples is ours
     spider: the steps have a fixed length, and the last parameters are the result
   commands:
     aog: tributary up --set objective=saddle
@@ -50,6 +51,12 @@
     moe_bias: PyTorch (your loop pushes the experts' loads)
     scaffold: data file
   others:
+    - {name: Beta-GD, source: "Chen, Zhou, Liang and Lu, ICML 2023, arXiv:2303.02854",
+       command: tributary up --set optimizer.rule=normalized_gd --set optimizer.hyper.power=0.667 --set optimizer.hyper.lr=0.1}
+    - {name: EXAdam with a growing step, source: "Adly, arXiv:2412.20302, first version; the second withdraws this step",
+       command: tributary up --set optimizer.rule=exadam --set optimizer.hyper.growing=true}
+    - {name: AdaHessian with block averages, source: "Yao et al., AAAI 2021, arXiv:2006.00719",
+       command: tributary up --set optimizer.rule=adahessian --set optimizer.hyper.block=8}
     - {name: Averaged weights, source: "Polyak and Juditsky, 1992", command: tributary up --set optimizer.shadow.rate=0.02}
     - {name: LoRA, source: "Hu et al., arXiv:2106.09685", command: tributary up --set model.adapters.rank=4 --set model.adapters.from=FILE, takes: data file,
        simplified: "the factor alpha/rank is 1"}
@@ -68,7 +75,7 @@
     fedbuff, fednova, fltrust, gem, geometric_median, graddrop, group_dro, imtl_g, krum, m_config, mda, mean, mean_around_median, median, mgda, min_norm,
     monna, multi_krum, nash_mtl, nnm, norm_clipping, pcgrad, prospect, qffl, random, rda, smea, spectral_risk, sum, trimmed_mean, upgrad]
   simplified:
-    igb: the second version, which learns the weights by reinforcement, is absent
+    igb: the first version; IGBv2 below learns the weights by reinforcement
     paretoda: only the linear program; ParetoDA below has the target loss and its refinement
   settings:
     bulyan: --set ranks=7
@@ -81,6 +88,10 @@
     qffl: tributary simulate examples/federated/stragglers.yaml --set strategy=QFedAvg
   takes: {fednova: data file, qffl: data file}
   others:
+    - {name: IGBv2, source: "Dai, Fei and Lu, UAI 2023, arXiv:2307.15429", command: tributary run -n 1 examples/pytorch/igb.py, takes: built-in problem}
+    - {name: Replay with projection, source: TimmHess/TwoComplementaryPerspectivesCL, command: tributary up --set aggregate.rule=a_gem --set aggregate.hyper.replay=0.5}
+    - {name: Jacobian descent by instance, source: "Quinton and Rey, arXiv:2406.16232",
+       command: tributary up --set ranks=16 --set batch=1 --set aggregate.rule=upgrad --set optimizer.rule=sgd --set optimizer.hyper.lr=0.1}
     - {name: ParetoDA, source: "Lv et al., NeurIPS 2021, arXiv:2112.04137", command: tributary run -n 1 examples/pytorch/pareto_da.py, takes: built-in problem,
        simplified: "the refinement follows the abstract's Bayes rule, from which the authors' code differs"}
 
@@ -145,7 +156,12 @@
     voice_grpo: PyTorch, data file
   others:
     - {name: SDAT, source: "Rangwani et al., arXiv:2206.08213", takes: "PyTorch, data file",
-       command: "tributary up --set objective=cdan --set optimizer.rule=sam --set 'optimizer.hyper.only=[\"fc*\"]'"}
+       command: "tributary up --set objective=cdan --set objective.hyper.reversal_steps=100 --set 'model={kind: mlp, hidden: [32]}' --set ranks=1 --set steps=600
+        --set 'optimizer={rule: sam, hyper: {only: [\"fc*\"], base_hyper: {lr: 0.3}}, schedule: {kind: constant, warmup: 0}}'"}
+    - {name: SCORE with other distances, source: "Pang et al., ICML 2022, arXiv:2202.10103", takes: "PyTorch, built-in problem",
+       command: tributary up --set objective=score --set objective.hyper.distance=l1 --set objective.hyper.form=pgd}
+    - {name: LegendreTron with two blocks, source: "Lam et al., ICML 2023", takes: "PyTorch, data file",
+       command: tributary up --set objective=legendretron --set objective.hyper.blocks=2}
     - {name: VoiceGRPO, source: enkhtogtokh/voicegrpo, command: tributary run -n 1 examples/pytorch/voice_moe.py --data dataset/digits/digits.csv.gz,
        takes: your CSV file, simplified: "the examples of a batch do not attend to each other, as they do in the authors' code"}
     - {name: In-context learning, source: "Kirsch et al., arXiv:2212.04458", command: tributary run -n 1 examples/pytorch/in_context.py, takes: built-in problem,
@@ -170,7 +186,7 @@
     ailboost: discriminator and policy move in every update, not in turns; the ensemble of policies is missing, so the result is the last policy
     aro_ddpg: critics, policy and target move in every update, and exploration noise is independent
     d_ppo: a namesake with a rule of our own; D-PPO below has the paper's
-    dae_offpolicy: the conditional VAE is missing: the model of transitions is a table, for one-hot states only
+    dae_offpolicy: the conditional VAE is missing, so the model of transitions is a table, for one-hot states only
     ippo: the paper is recalled; the loss follows the MAPPO code
     lpo_drift: the learnt weights are not published, and without weights it is PPO; `go run ./examples/search discovery` runs its meta-learning, with other inputs, so those weights do not fit here
     mahalo: one update moves all networks, and their weights are not bounded
@@ -248,6 +264,8 @@
     seppo: python3 examples/papers/pytorch/claims.py seppo
     srpo: python3 examples/papers/pytorch/claims.py srpo
     step_spo: python3 examples/papers/pytorch/claims.py step_spo
+  settings:
+    apa: --set objective.hyper.anchor=ref --set objective.hyper.whiten=true --set objective.hyper.lambda=0.1
   sources:
     degree: Li et al., Findings of EMNLP 2024, arXiv:2409.17791
     dmpo: Shi et al., EMNLP 2024, arXiv:2406.14868
@@ -263,6 +281,11 @@
        simplified: "proposals are arithmetic formulas, not Python; you supply the model that proposes them, and the command has scripted ones"}
     - {name: Value augmented sampling with several rewards, source: "Han et al., 2024", command: python3 examples/papers/pytorch/claims.py vas,
        takes: your language model}
+    - {name: Ra-DPO with the entropic risk, source: "Zhang et al., 2025", takes: "PyTorch, built-in problem", simplified: the risk measure is recalled,
+       command: tributary up --set world=letters --set objective=ra_dpo --set objective.hyper.risk=erm}
+    - {name: Online VPO, source: "Cen et al., ICLR 2025, arXiv:2405.19320", simplified: "the default of alpha is recalled, and the reference is renewed, which the small world needs",
+       command: tributary up --set world=letters --set objective=vpo --set objective.hyper.sign=1 --set world.hyper.from=policy --set objective.hyper.beta=4
+        --set optimizer.shadow.rate=1 --set optimizer.shadow.every=50}
     - {name: IPO, source: "Azar et al., AISTATS 2024",
        command: tributary up --set world=letters --set objective=dpo --set objective.hyper.link=ipo, takes: "PyTorch, built-in problem"}
     - {name: Ranking accuracy, source: "Chen et al., NeurIPS 2024", takes: "PyTorch, built-in problem", simplified: the measure of a pair's difficulty is missing,
