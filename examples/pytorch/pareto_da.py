@@ -78,7 +78,8 @@ def adapt(job: str, ranks: int, seed: int, steps: int) -> Model:
     torch.manual_seed(seed)
     model = Model()
     shared, heads = list(model.features.parameters()), model.heads()
-    sgd = torch.optim.SGD([{"params": shared}, {"params": heads, "lr": RATE / HEAD_SCALE}], RATE, momentum=0.9)
+    groups: list[dict] = [{"params": shared}, {"params": heads, "lr": RATE / HEAD_SCALE}]
+    sgd = torch.optim.SGD(groups, RATE, momentum=0.9)
     settings = {"aggregate": {"rule": "paretoda", "hyper": {"validation": VALIDATION}}} if ranks > VALIDATION else {}
     opt = tributary.wrap(model, sgd, job, steps=steps, ranks=ranks, settings=settings)
     while not opt.ended:

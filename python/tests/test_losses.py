@@ -21,7 +21,7 @@ torch.set_num_threads(1)
 
 # These formulas stop or reverse some gradients on purpose, so finite differences do not apply. Their golden files check the gradients.
 NOT_A_DERIVATIVE = set("cgpo colide correctness_aware cosmo dae_offpolicy ensloss full_step_dpo latency_nas mdpo_off meco online_nash "
-                       "orchestrated_value p3o remax road road_features robust_bellman vas wpo".split())
+                       "orchestrated_value p3o remax road robust_bellman vas wpo".split())
 
 
 @functools.cache

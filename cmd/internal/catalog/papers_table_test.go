@@ -123,7 +123,7 @@ func TestPapersCommandsLearn(t *testing.T) {
 		row, measure string
 		least        float64
 	}{
-		{"SDAT", "accuracy", 0.55}, {"Online VPO", "reward", 3}, {"[`apa`]", "reward", 0.5}, {"[`t_ppo`]", "return", 0.95},
+		{"SDAT", "accuracy", 0.55}, {"Online VPO", "reward", 3}, {"[`apa`]", "reward", 3}, {"[`t_ppo`]", "return", 0.95},
 		{"Ra-DPO with the entropic risk", "reward", 3}, {"Beta-GD", "accuracy", 0.9}, {"Jacobian descent by instance", "accuracy", 0.9},
 	} {
 		var flags jobflags.Flags

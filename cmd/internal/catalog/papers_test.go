@@ -168,7 +168,7 @@ func (r *paperRow) markdown(kind string) string {
 	} else if r.Simplified != "" {
 		status = "simplified: " + r.Simplified
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s | %s | %s |\n", r.Name, kind, pagetest.Escape(r.Source), command, status, r.Takes)
+	return fmt.Sprintf("| %s | %s | %s | %s | %s | %s |\n", r.Name, kind, r.Source, command, status, r.Takes)
 }
 
 var setFlag = regexp.MustCompile(`--set (?:'([^']*)'|(\S+))`)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"tributary/internal/pagetest"
 )
 
 // papersWithoutRows ends docs/research/papers.md.
@@ -90,7 +92,7 @@ func (p paperTitles) cite(kind string, r paperRow) (string, error) {
 			}
 		}
 	}
-	return "*" + strings.Join(titles, "*; *") + "* (" + source + ")", nil
+	return "*" + strings.Join(titles, "*; *") + "* (" + pagetest.Escape(source) + ")", nil
 }
 
 // unused returns the rows that have a title, but were not asked for.

@@ -159,7 +159,7 @@
        command: "tributary up --set objective=cdan --set objective.hyper.reversal_steps=100 --set 'model={kind: mlp, hidden: [32]}' --set ranks=1 --set steps=600
         --set 'optimizer={rule: sam, hyper: {only: [\"fc*\"], base_hyper: {lr: 0.3}}, schedule: {kind: constant, warmup: 0}}'"}
     - {name: SCORE with other distances, source: "Pang et al., ICML 2022, arXiv:2202.10103", takes: "PyTorch, built-in problem",
-       command: tributary up --set objective=score --set objective.hyper.distance=l1 --set objective.hyper.form=pgd}
+       command: tributary up --set objective=score --set objective.hyper.distance=l1}
     - {name: LegendreTron with two blocks, source: "Lam et al., ICML 2023", takes: "PyTorch, data file",
        command: tributary up --set objective=legendretron --set objective.hyper.blocks=2}
     - {name: VoiceGRPO, source: enkhtogtokh/voicegrpo, command: tributary run -n 1 examples/pytorch/voice_moe.py --data dataset/digits/digits.csv.gz,
@@ -238,9 +238,10 @@
 
 - kind: preferences
   command: tributary up --set world=WORLD --set objective=NAME
-  full: [a_star_po, apa, asft, bradley_terry, disco, dmpo, dpo, dr_grpo, f_dpo, grpo, inpo, irpo, modpo, online_nash, orpo, pqm, ra_dpo,
+  full: [a_star_po, asft, bradley_terry, disco, dmpo, dpo, dr_grpo, f_dpo, grpo, inpo, irpo, modpo, online_nash, orpo, pqm, ra_dpo,
     remax, rpg, rpo, sft, simpo, smpo_diffusion, spo_segment, sppo, step_spo, trpa, wpo]
   simplified:
+    apa: the command renews the reference, which the small world needs; without `optimizer.shadow` it stays frozen, as in the paper
     cgpo: the three optimizers, for one task; CGPO with several tasks is below
     degree: built from the abstract and a summary; the number of degrees, the head and its weight are ours, and only DPO can be the base loss
     difficulty_prior: built from the abstract; the weighting, the thresholds and the hint are ours, and prompts have no images
@@ -265,7 +266,7 @@
     srpo: python3 examples/papers/pytorch/claims.py srpo
     step_spo: python3 examples/papers/pytorch/claims.py step_spo
   settings:
-    apa: --set objective.hyper.anchor=ref --set objective.hyper.whiten=true --set objective.hyper.lambda=0.1
+    apa: --set objective.hyper.anchor=ref --set objective.hyper.whiten=true --set optimizer.shadow.rate=1 --set optimizer.shadow.every=50
   sources:
     degree: Li et al., Findings of EMNLP 2024, arXiv:2409.17791
     dmpo: Shi et al., EMNLP 2024, arXiv:2406.14868
