@@ -2,6 +2,7 @@ package optim
 
 import (
 	"math"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -94,5 +95,52 @@ func TestMuLOWarnsOfPatternsWithoutMatrix(t *testing.T) {
 				t.Errorf("%s with hidden=%q warns %q, want %q in it", r.Spec().Name, hidden, got, want)
 			}
 		}
+	}
+}
+
+// In phase retrieval from a distant start, the powers 1/3 and 2/3 end below both plain and normalised descent.
+func TestPartlyNormalizedDescentRetrievesPhases(t *testing.T) {
+	const dimensions = 20
+	random := rand.New(rand.NewPCG(1, 1))
+	draw := func(offset float64) []float64 {
+		x := make([]float64, dimensions)
+		for i := range x {
+			x[i] = offset + random.NormFloat64()*math.Sqrt(0.5)
+		}
+		return x
+	}
+	signal, start := draw(0), draw(5)
+	rows := make([][]float64, 600)
+	for i := range rows {
+		rows[i] = draw(0)
+	}
+	lossAt := func(w []float64) (loss float64, gradient []float64) {
+		gradient = make([]float64, dimensions)
+		for _, a := range rows {
+			got, want := dotOf(a, w), dotOf(a, signal)
+			miss := got*got - want*want
+			loss += miss * miss / 4 / float64(len(rows))
+			for i := range a {
+				gradient[i] += miss * got * a[i] / float64(len(rows))
+			}
+		}
+		return loss, gradient
+	}
+	bestLoss := func(power float64) float64 {
+		best := math.Inf(1)
+		for k := -16.0; k <= 0; k++ {
+			r := vectorRunner(t, "normalized_gd", map[string]any{"power": power}, start...)
+			for range 100 {
+				_, gradient := lossAt(r.Params())
+				step(r, math.Pow(10, k/4), constantly(gradient))
+			}
+			if loss, _ := lossAt(r.Params()); loss < best {
+				best = loss
+			}
+		}
+		return best
+	}
+	if between, ends := max(bestLoss(1.0/3), bestLoss(2.0/3)), min(bestLoss(0), bestLoss(1)); !(between < ends) {
+		t.Errorf("the powers 1/3 and 2/3 end at up to %v, and the powers 0 and 1 at %v or more", between, ends)
 	}
 }

@@ -102,7 +102,7 @@ class Arguments(WithCluster):
                 backward(model, x, y)
                 opt.record(loss=recorded)
                 opt.step(loss=given)
-        self.assertEqual([c.kwargs["loss"] for c in push.call_args_list], [7, 0, 2])
+        self.assertEqual([c.kwargs["loss"] for c in push.call_args_list], [7, None, 2])
 
     def test_defaults_of_launchers(self):
         with self.assertRaisesRegex(ValueError, "no name.*TRIBUTARY_JOB"):
