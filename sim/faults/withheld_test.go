@@ -57,13 +57,18 @@ func TestAggregates(t *testing.T) {
 
 // A timeline with a server of an earlier release streams the pushes, and the audit finds no aggregate in its streams.
 func TestAggregatesWithOlderServer(t *testing.T) {
-	runs, compared := uint64(tier.Pick(2, 6, 200)), uint64(0)
-	for p := range plansWith(t, 1, runs, allFeatures, func(p *Plan) bool { return p.OlderServer && p.streamsAggregates() }) {
-		r := run(p, nil)
-		if !r.OK {
-			t.Errorf("seed %d: %s\n\t%s", p.Seed, r.Plan, r.Fault)
+	runs, compared := number(t, "FAULT_SEEDS", uint64(tier.Pick(2, 6, 200))), uint64(0)
+	for _, bits := range []uint64{0, External} {
+		has := func(p *Plan) bool {
+			return p.OlderServer && (p.Rule == optim.External) == (bits != 0) && p.streamsAggregates()
 		}
-		compared += r.Counts.Compared
+		for p := range plansWith(t, bits|1, runs, allFeatures, has) {
+			r := run(p, nil)
+			if !r.OK {
+				t.Errorf("seed %d: %s\n\t%s", p.Seed, r.Plan, r.Fault)
+			}
+			compared += r.Counts.Compared
+		}
 	}
 	if compared == 0 {
 		t.Error("no backup has handled an input")
