@@ -54,6 +54,7 @@ type Plan struct {
 	PushBytes      int64 // bytes that one rank pushes in a step
 	PullBytes      int64 // bytes that one worker receives in a step
 	ShardBytes     int64 // estimated memory that all shards need together
+	StateBytes     int64 // the part of ShardBytes for states whose length the job's record shows
 	ChunkSaveBytes int64 // limit on the bytes of one chunk in a checkpoint
 	InflowBytes    int64 // limit on the bytes that wait for a shard, for each chunk in a rank's window
 }

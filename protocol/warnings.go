@@ -17,6 +17,10 @@ func SameDataWarning(pair string, learners bool) (text, hint string) {
 		"Take the batches from opt.loader(dataset) or tributary.hf.Trainer, or choose them by the rank in opt.unit; with DiLoCo use sync.loader(dataset)."
 }
 
+// ExcessHint follows the warning that the states of ranks exceed the capacity of a server.
+const ExcessHint = "The job continues, but that server may run out of memory: raise its --capacity, " +
+	"spread the states over more servers and ranks, or choose an optimizer with less state."
+
 // SkippedWarning says how many steps the slower ranks of an asynchronous job skipped in stops of release 0.3.0.
 func SkippedWarning(steps uint64) string {
 	return fmt.Sprintf("stops, moves or repairs have made slower ranks skip up to %d steps to reach the fastest one; those steps are not trained", steps)

@@ -15,6 +15,7 @@ func (r *jobRun) reserveMemory(from *ledger.State, force bool) (release func(), 
 	n, shards := r.node, from.Shards(r.pipe.Shards)
 	held := from.Or(r.rec.Owners).Replicas(n.opts.Name)
 	one := r.pipe.Holds(1, shards)
+	r.takes.Store(r.pipe.Takes(held, shards))
 	setLocked := func(bytes int64) { n.holds.Add(bytes - r.holds.Swap(bytes)) }
 
 	n.reserving.Lock()

@@ -40,9 +40,20 @@ func TestJobsDoNotShareFreeMemory(t *testing.T) {
 	}
 	second, err := a.reserveMemory(start, false)
 	noError(t, err)
+	// The states of the first job keep further shards of the second away, but not those that it was given.
+	states := stateMemory{job: a}
+	n.opts.Memory *= 3
+	free := n.memoryFor(b)
+	if states.set(1 << 25); n.offerFor(b) != free-1<<25 || n.offerFor(a) != n.opts.Memory || states.excess != "" {
+		t.Errorf("%d of %d bytes are offered, and the excess is %q", n.offerFor(b), free, states.excess)
+	}
+	if states.set(free); n.offerFor(b) != b.pipe.Takes(2, 2) || !strings.Contains(states.excess, "--capacity") {
+		t.Errorf("%d bytes are offered, and the excess is %q", n.offerFor(b), states.excess)
+	}
+	states.set(0)
 	first()
 	second()
-	if held := n.holds.Load(); held != 0 {
+	if held := n.holds.Load() + n.states.Load(); held != 0 {
 		t.Errorf("%d bytes stay reserved", held)
 	}
 	_, err = b.reserveMemory(start, false)

@@ -77,7 +77,7 @@ func (r *jobRun) populate(ctx context.Context, l *loop[shard.Out], v *vectors) (
 // shards is the job's number of shards.
 func (r *jobRun) spare(shards int) int64 {
 	n := r.node
-	return protocol.Spare(n.opts.Memory, r.pipe.Holds(1, shards), n.holds.Load())
+	return protocol.Spare(n.opts.Memory, r.pipe.Holds(1, shards), n.holds.Load()+n.states.Load())
 }
 
 // evictIfTight arranges that a push in a local worker's memory leaves this process's resident memory once the shard has

@@ -96,6 +96,7 @@ type Node struct {
 	started atomic.Uint64 // counts the starts of jobs here
 	leaving atomic.Int32  // stays, drains or exits
 	holds   atomic.Int64  // bytes that are reserved for all shards on this node
+	states  atomic.Int64  // bytes of states that those reservations lack; see [stateMemory]
 
 	whyUnfit atomic.Value // a string; see [Node.unfit]
 

@@ -87,6 +87,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.string("un", h.Unused)
 	e.string("sk", h.SessionKey)
 	e.string("pc", h.Processes)
+	e.string("xs", h.Excess)
 	e.string("br", h.Broker)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
@@ -278,6 +279,8 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.SessionKey = string(d.bytes())
 	case "pc":
 		h.Processes = string(d.bytes())
+	case "xs":
+		h.Excess = string(d.bytes())
 	case "br":
 		h.Broker = string(d.bytes())
 	case "rs":

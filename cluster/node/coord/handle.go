@@ -173,7 +173,7 @@ func (c *Coordinator) handleShard(m *wire.Message, now time.Duration) {
 func (c *Coordinator) handleReport(m *wire.Message, now time.Duration) {
 	switch m.Code {
 	case wire.OK:
-		if c.shards.observeSameData(m) { // A short job may end before the next heartbeat.
+		if exceeds := c.shards.observeExcess(m); c.shards.observeSameData(m) || exceeds { // A short job may end before the next heartbeat.
 			c.sendBeacon(now)
 		}
 		p := wire.ProgressOf(&m.Header)

@@ -309,7 +309,7 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 		hint(x.Hint, "")
 	}
-	for _, verdict := range []func() (watch.Verdict, bool){s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
+	for _, verdict := range []func() (watch.Verdict, bool){s.ExcessVerdict, s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
 		if x, warns := verdict(); warns && x.Text != v.Text {
 			fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 			hint(x.Hint, x.Command)
