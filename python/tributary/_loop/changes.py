@@ -205,13 +205,17 @@ class Changes:
         """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
         if self._checks == COPIES_FROM:
             self._copies = [(weakref.ref(p), sample(p).clone()) for p in self._find_copies()]
+        if self._copies:
+            # Another thread may train such a model, and torch crashes if one thread reads grad while another clears it.
+            trained = _trained_in_jobs()
+            self._copies = [(ref, before) for ref, before in self._copies if id(ref()) not in trained]
         for ref, before in self._copies:
             p = ref()
             if p is not None and p.grad is None and differs(sample(p), before, exact=True):
                 self._copies = [copy for copy in self._copies if copy[0] is not ref]
                 is_followed = any(p is q for model in followed for q in model.parameters())
                 is_stored = any(p is t for t in self._tensors.buffers)
-                if not is_followed and not is_stored and id(p) not in _trained_in_jobs():
+                if not is_followed and not is_stored:
                     self._member.warn(
                         "job %r: the loop changes a copy of the model, such as a moving average, "
                         "and a restart resets it: to keep it in the job, pass store=copy",
