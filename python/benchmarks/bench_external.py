@@ -35,7 +35,12 @@ class Setup(NamedTuple):
     returns: bool = False  # whether the last machine is killed and started again before the measurement
 
 
-SETUPS = {"plain": Setup(), "separate": Setup(spares=WORKERS), "replicas": Setup(replicas=2), "returned": Setup(returns=True)}
+SETUPS = {
+    "plain": Setup(),
+    "separate": Setup(spares=WORKERS),
+    "replicas": Setup(replicas=2),
+    "returned": Setup(returns=True),
+}
 
 
 class Trial(NamedTuple):

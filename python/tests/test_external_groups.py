@@ -116,3 +116,39 @@ class External(Groups):
         survivor = self.start(1, self.train_alone, "two", None, None, 2)
         self.finish(doomed, -signal.SIGKILL)
         self.assertEqual(self.finish(survivor), [self.ddp(all_five)])
+
+
+@long
+class WithClaims(Groups):
+    """The second server has no direct connections, so it counts as one on another machine."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.cluster.flags = ("--direct", "off")
+        cls.cluster.serve("ps-2")
+
+    def train_beside(self, job, make, dies_in=None):
+        """Trains as one of two groups. The one with rank 0 is killed in the given phase of step 4."""
+        model = Layers()
+        ddp = DistributedDataParallel(UnderDDP(model), find_unused_parameters=True)
+        optimizers = make(model)
+        opt = tributary.wrap(ddp, optimizers, job, steps=STEPS, ranks=2, nats=self.nats, replicas=2, settings={"workers": 2, "chunk": 64})
+        doomed, update = opt.unit[0] == 0, Updates._update
+
+        def _update(updates, step, *args, **options):
+            update(updates, step, *args, **options)
+            if doomed and (step, dies_in) == (4, 1):
+                die()
+
+        with mock.patch.object(Updates, "_update", _update):
+            train(ddp, optimizers, opt, 4 if doomed and dies_in == 0 else None)
+        if not opt.ended:
+            die()
+        opt.close()
+        return weights(model)
+
+    def test_group_of_rank_0_dies(self):
+        for job, make, phase in ("same", all_five, 0), ("divided", divided, 1):
+            processes = self.start(2, self.train_beside, job, make, phase) + self.start(2, self.train_beside, job, make, phase)
+            self.assertEqual(self.finish(processes, None), self.finish(self.start(2, train_ddp, make)), job)
