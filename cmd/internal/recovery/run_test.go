@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/cluster"
@@ -20,6 +19,7 @@ import (
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/comm"
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -57,7 +57,7 @@ type machine struct {
 // inRun calls test with a run whose machines are all up.
 func inRun(t *testing.T, size int, test func(r *run)) {
 	today := time.Now()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(today)) // Files get their times from the real clock.
 		r := &run{T: t, network: comm.NewMemory(), states: make(machines.View, size), changed: make(chan struct{})}
 		for place := range size {
