@@ -177,7 +177,7 @@ class HuggingFace(unittest.TestCase):
                     p.grad.mul_(0.5)
 
         options = {"rule": "external", "overlap": True, "settings": {"chunk": 256}}
-        for job, callbacks in (("early", []), ("changed", [Halves()])):
+        for job, callbacks in (("own-early", []), ("own-changed", [Halves()])):
             with mock.patch.object(tributary.Session, "_push_prefix", autospec=True, side_effect=tributary.Session._push_prefix) as sent:
                 self.trainer({"max_steps": 4}, job=job, callbacks=callbacks, job_options=options).train()
             self.assertEqual(sent.called, not callbacks)
