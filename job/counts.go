@@ -16,9 +16,10 @@ func (o *Optimizer) counter(g *Group) string {
 }
 
 // HasCountsBesideClip reports whether optimizer.clip would reach counts that workers push in place of a gradient, were
-// it not for [Record.ClipSkipsCounts]. The clients of federated rounds push changes of parameters, and never counts.
+// it not for [Record.ClipSkipsCounts]. The clients of federated rounds push changes of parameters, and the servers of
+// a search only store results.
 func (s *Spec) HasCountsBesideClip() bool {
-	if s.Optimizer.Clip == (optim.ClipSpec{}) || s.IsFederated() || s.IsDecentralized() {
+	if s.Optimizer.Clip == (optim.ClipSpec{}) || s.IsFederated() || s.IsDecentralized() || s.IsSearch() {
 		return false
 	}
 	for _, g := range s.Optimizer.allGroups() {
@@ -29,8 +30,10 @@ func (s *Spec) HasCountsBesideClip() bool {
 	return false
 }
 
-// NewRule is like [Spec.NewRule], and follows the record's [Record.ClipSkipsCounts].
-func (r *Record) NewRule() (optim.Rule[float32], error) { return r.Spec.newRule(r.ClipSkipsCounts) }
+// NewRuleFor is like [Spec.NewRule], and follows the [Record.ClipSkipsCounts] of the job's record.
+func (s *Spec) NewRuleFor(r *Record) (optim.Rule[float32], error) {
+	return s.newRule(r.ClipSkipsCounts)
+}
 
 // CountWarnings returns one message for each bound of the job that takes counts for gradients.
 func (r *Record) CountWarnings() (all []string) {

@@ -86,6 +86,7 @@ func (c *fieldCheck) simulate(t *testing.T) {
 	}
 	seeds = append(seeds, seedWithStepTimeout(t))
 	seeds = append(seeds, seedWithFailingSite(t))
+	seeds = append(seeds, seedWith(t, External|1, (*Plan).hasClaims, func(c Counts) bool { return c.Matched > 0 && c.ValuesAsked > 0 }))
 	hash := sha256.New()
 	for _, seed := range seeds {
 		p := NewPlan(seed)
