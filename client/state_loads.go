@@ -95,6 +95,12 @@ func (l *stateLoads) dropLoads(drop func(stateKey) bool) {
 	}
 }
 
+// dropRefusals forgets the refusals that no caller has taken. A state that was missing for abandoned work, as after a
+// rollback, may exist when new work needs it.
+func (l *stateLoads) dropRefusals() {
+	maps.DeleteFunc(l.loaded, func(_ stateKey, x loadedState) bool { return x.err != nil })
+}
+
 // endLoad records the result of request k.
 func (l *stateLoads) endLoad(k stateKey, data []byte, err error) {
 	l.dropLoads(func(other stateKey) bool { return other == k })

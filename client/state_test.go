@@ -233,3 +233,15 @@ func TestStateOfARankThatLeftAndReturned(t *testing.T) {
 		t.Errorf("the next work has step %d and the gained ranks %v, want 4 and rank 0", w.Step, w.Gained)
 	}
 }
+
+// A caller asks for a state that does not exist yet, as after a rollback, and abandons the request. When it needs that
+// state for later work, the old refusal must not answer.
+func TestAbandonedRefusalIsForgotten(t *testing.T) {
+	x := withStates(t, newServers)
+	x.s.LoadState(0, 1, x.now)
+	x.fromShard(0, wire.Header{Kind: wire.State, Step: 1, Code: wire.ErrGone}, nil)
+	x.take()
+	if _, ok, err := x.s.Loaded(0, 1); ok {
+		t.Errorf("the load ends at once with %v", err)
+	}
+}
