@@ -8,7 +8,7 @@ func (*Cmd) FlagGroups() []cli.FlagGroup {
 		{Title: "Script", Flags: []string{"nproc", "gpus", "python"}},
 		{Title: "Job", Flags: []string{"job", "dir", "ranks", "fresh", "from", "accept-result", "web"}},
 		{Title: "Several machines", Flags: []string{"machines", "host", "port", "until-finished", "trusted-network"}},
-		{Title: "Failures", Flags: []string{"bundle", "max-restarts", "step-timeout", "drill"}},
+		{Title: "Failures", Flags: []string{"bundle", "replicas", "max-restarts", "step-timeout", "drill"}},
 	}
 }
 
