@@ -41,10 +41,10 @@ func TestAdmit(t *testing.T) {
 		want   string
 	}{
 		{"offline", &server{Options: Options{Offline: true}}, "", true, "return simulate version"},
-		{"before open", &server{}, "", true, "arguments awaited client delete describe experiment follow load lookup nodes open return simulate steer stop submit version watch"},
+		{"before open", &server{}, "", true, "arguments awaited client delete describe experiment follow load lookup nodes open return serve simulate steer stop submit version watch"},
 		{"after open", &server{worker: &client.Worker{}}, "", false, ""},
-		{"a worker's file", &server{Options: workerFile, worker: &client.Worker{}}, "", false, "delete finish load steer stop submit"},
-		{"as a worker", &server{Options: workerFile, worker: &client.Worker{}}, `,"as_worker":true`, false, "delete finish steer stop submit"},
+		{"a worker's file", &server{Options: workerFile, worker: &client.Worker{}}, "", false, "delete finish load serve steer stop submit"},
+		{"as a worker", &server{Options: workerFile, worker: &client.Worker{}}, `,"as_worker":true`, false, "delete finish serve steer stop submit"},
 	} {
 		var got []string
 		for _, name := range slices.Sorted(maps.Keys(operations)) {
