@@ -73,7 +73,7 @@ func TestRequestOfALateMachineCountsUntilTheNextStep(t *testing.T) {
 		resumesAt uint64
 	}{
 		"at the checkpoint": {func(r *run) { r.trains(23, 23) }, "has gone back to step 10", 10},
-		"after a step":      {func(r *run) { r.trains(23, 24) }, "warning: .* has moved on .* repeat: tributary resume .* --from 10", 24},
+		"after a step":      {func(r *run) { r.trains(23, 24); r.awaitReported(24) }, "warning: .* has moved on .* repeat: tributary resume .* --from 10", 24},
 		"with lost parts": {func(r *run) { r.trains(23, 23); r.unmount("gen-*-10.shard-0.db") },
 			"warning: .* step 10, because no live server has some parts", 23},
 	} {

@@ -98,6 +98,15 @@ func (r *run) stop() {
 	r.awaitState(watch.Stopped)
 }
 
+// awaitReported waits until the coordinator has heard that the job has reached a step.
+func (r *run) awaitReported(step uint64) {
+	r.Helper()
+	r.await("the shards' reports", func() bool {
+		s, _ := r.Status(r.Context(), r.rec)
+		return s.Step >= step
+	})
+}
+
 func (r *run) awaitState(want watch.State) {
 	r.Helper()
 	r.await("the state "+want, func() bool {
