@@ -39,6 +39,9 @@ func (p *Plan) drawBackups(d *dice) {
 	if d.chance(0.3) { // Make the replication queues so short that they fill up.
 		b.Limits.Inputs, b.Limits.Bytes, b.Lag = 16*d.pick(1, 3), 2000*d.pick(1, 3), min(b.Lag, 50*time.Millisecond)
 	}
+	if p.Memory.Batch == 1 { // With hundreds of batches, the slowest backup makes one checkpoint take minutes.
+		b.Lag = min(b.Lag, 50*time.Millisecond)
+	}
 	b.Damage, b.Ambush = 0.01*float64(d.pick(0, 1)), 0.15*float64(d.pick(0, 3))
 	if d.chance(0.3) {
 		b.Sever = d.seconds(1, 6)

@@ -47,9 +47,6 @@ func (n *serverNode) leave(exits bool) {
 	if w.plan.Operator.Alone { // No step may be lost, so --leave-timeout must let a slow backup handle its backlog.
 		deadline += 50 * w.plan.Backups.Lag
 	}
-	if w.plan.Operator.Alone && w.plan.Memory.Batch == 1 { // It must also suit a disk that takes 20 s for each checkpoint.
-		deadline += time.Minute
-	}
 	if !exits && w.operating {
 		deadline = w.now + commandTime
 	}
