@@ -63,7 +63,8 @@ def never_clipped(setting: Setting, spares: int = 0) -> Row:
 COMPUTING = Setting(4, 1, computes=True)
 LARGE = Setting(4, 1, mbit=0, parameters=64 * 10**6)
 ADAMW = {"rule": "adamw"}
-EXTERNAL = {"rule": "external"}  # The scripts run torch's AdamW.
+# The scripts run torch's AdamW. These rows last longer than the others, and would include a timed checkpoint.
+EXTERNAL = {"rule": "external", "settings": {"checkpoint": {"every": 100}}}
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 ROWS = {
     "4x4": Row(Setting(4, 4)),
