@@ -21,6 +21,8 @@ type measurements struct {
 
 // measuredRow is one command, which has measured some variants and their baseline in each run.
 type measuredRow struct {
+	// System is set for a row that was measured apart from the others.
+	System   *struct{ Version, Processor string }
 	Settings map[string]any
 	Runs     []struct {
 		BusyShare float64 `json:"busy_share"`
@@ -46,16 +48,6 @@ func (m *measurements) values(row, measure string) sample {
 		m.t.Fatalf("figures.json has no %q in the row %s: run make figures", measure, row)
 	}
 	return all
-}
-
-// has reports whether some run of a row has the measure.
-func (m *measurements) has(row, measure string) bool {
-	for _, run := range m.Rows[row].Runs {
-		if len(run.Values[measure]) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 func (m *measurements) setting(row, name string) float64 {

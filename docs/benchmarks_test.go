@@ -2,6 +2,7 @@ package docs
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,8 +59,14 @@ func (t *table) add(cells ...any) {
 }
 
 func (m *measurements) system() string {
+	apart := ""
+	for _, name := range slices.Sorted(maps.Keys(m.Rows)) {
+		if s := m.Rows[name].System; s != nil {
+			apart += fmt.Sprintf("The row `%s` of that file is from version %s, on this processor: %s.\n", name, s.Version, s.Processor)
+		}
+	}
 	return fmt.Sprintf("Version %s was measured with torch %s, on Linux with %d GiB and %d cores of this processor:\n%s. "+
-		"Before each run, the cores were at most %.0f %% busy.\n", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest())
+		"Before each run, the cores were at most %.0f %% busy.\n%s", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest(), apart)
 }
 
 func (m *measurements) headline() string {
@@ -69,14 +76,10 @@ func (m *measurements) headline() string {
 	}
 	add("4 machines of 4 processes", "machines:4x4", "4x4", "ddp", "DDP")
 	add("4 machines of one process, with a backward pass", "machines:overlap", "overlap", "ddp", "DDP")
-	if _, measured := m.Rows["machines:external:overlap"]; measured {
-		add("the same with an optimizer that runs in the workers", "machines:external:overlap", "external:overlap", "ddp", "DDP")
-	}
+	add("the same with an optimizer that runs in the workers", "machines:external:overlap", "external:overlap", "ddp", "DDP")
 	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with `--replicas 2`; %s", m.setting("losses", "period")/60, m.model("losses")),
 		"DDP without failures", m.keptSpeed("spot:replicas"))
-	if m.has("losses", "spot:bundle share") {
-		t.add("the same with `--replicas 2 --bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
-	}
+	t.add("the same with `--replicas 2 --bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
 	add("DiLoCo between two sites", "links:diloco", "diloco", "local-sgd", "local SGD")
 	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s.\n", t, m.keptSpeed(fairTorchrun))
 }
@@ -107,10 +110,8 @@ func (m *measurements) machines() string {
 	add("4x4", "4x4+4", "the same, and 4 machines that only serve")
 	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
 	add("overlap", "clip", "the same, and `clip=` shortens every gradient")
-	if _, measured := m.Rows["machines:external:overlap"]; measured {
-		add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](reference/own-optimizers.md)")
-		add("external:overlap", "external:clip", "the same, and `clip=` shortens every gradient")
-	}
+	add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](reference/own-optimizers.md)")
+	add("external:overlap", "external:clip", "the same, and `clip=` shortens every gradient")
 	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](reference/nodes.md)")
 	return t.String()
 }
@@ -151,9 +152,7 @@ func (m *measurements) losses() string {
 	}
 	add("spot:default", "the defaults of `--machines`, which save about every 30 s")
 	add("spot:replicas", "the same with `replicas: 2`")
-	if m.has("losses", "spot:bundle share") {
-		add("spot:bundle", "the same with `--replicas 2 --bundle 3`, and batches a third as long")
-	}
+	add("spot:bundle", "the same with `--replicas 2 --bundle 3`, and batches a third as long")
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
