@@ -11,6 +11,31 @@ import (
 // As many shards get a backup as the nodes have room for, and the others get "". The result does not depend on the
 // order of nodes.
 func Backups(job string, owners []string, nodes []Node) []string {
+	return placeBackups(job, owners, nodes, make([]string, len(owners)))
+}
+
+// StripedBackups is like [Backups], but gives each node one backup of every row of [Stripes], wherever the checkpoint
+// files are. It serves jobs whose first shards send more to their backups than the others, because they keep the ranks'
+// large states.
+func StripedBackups(job string, owners []string, nodes []Node) []string {
+	var ring []string
+	for _, n := range nodes {
+		ring = append(ring, n.Name)
+	}
+	ring = Ranked(job, 0, ring)
+	preferred, row := make([]string, len(owners)), map[string]int{}
+	for k, owner := range owners {
+		distance := 1 + row[owner]%max(1, len(ring)-1)
+		row[owner]++
+		if at := slices.Index(ring, owner); at >= 0 {
+			preferred[k] = ring[(at+distance)%len(ring)]
+		}
+	}
+	return placeBackups(job, owners, nodes, preferred)
+}
+
+// placeBackups puts each backup on its preferred node, if it has one and the spread stays even, and then the others.
+func placeBackups(job string, owners []string, nodes []Node, preferred []string) []string {
 	type pair struct{ owner, backup string }
 	backups, load, shared := make([]string, len(owners)), map[string]int{}, map[pair]int{}
 	for _, owner := range owners {
@@ -22,6 +47,7 @@ func Backups(job string, owners []string, nodes []Node) []string {
 	}
 	even := ceilDiv(2*len(owners), max(1, len(nodes)))
 	for _, fits := range []func(Node, int) bool{
+		func(n Node, k int) bool { return n.Name == preferred[k] && load[n.Name] < even },
 		func(n Node, k int) bool {
 			return n.has(k) && shared[pair{owners[k], n.Name}] < share[owners[k]] && load[n.Name] < even
 		},

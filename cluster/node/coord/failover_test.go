@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -8,7 +9,11 @@ import (
 
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/layout"
 	"tributary/ledger"
+	"tributary/optim"
 	"tributary/round"
 	"tributary/watch"
 )
@@ -202,6 +207,34 @@ func TestBackupsNeedRoom(t *testing.T) {
 	o.serve(time.Minute, beat1, small)
 	if s := o.c.Status(o.now); s.Timeline != 2 || s.Moving != "" || !slices.Equal(s.WithoutBackup, []int{0}) || !strings.Contains(s.NoBackup, "no memory left") {
 		t.Errorf("%+v", s)
+	}
+}
+
+// The first shards of a job with the rule external keep the optimizer's state, and stream it to their backups.
+func TestBackupsOfAnOptimizersStateAreSpread(t *testing.T) {
+	s := job.Default()
+	s.Data = job.Data{Name: "none"}
+	s.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{1 << 16}}}}
+	s.Ranks, s.Workers, s.Shards, s.Replicas, s.RankState = 4, 2, 12, 2, true
+	s.Optimizer.Rule, s.Optimizer.Hyper = optim.External, nil
+	for i := range 20 {
+		s.Name = fmt.Sprint("job-", i)
+		p, err := plan.Compile(job.NewRecord(s, s.Model.Tensors))
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := newOffice(t, func(c *Config) { *c = ConfigOf(p.Plan()) })
+		for _, b := range []roster.Beat{beat1, beat2, beat3, {Server: ledger.Server{Node: "ps-4", Process: 4}}} {
+			o.hear(b.Encode(s.Name))
+		}
+		owners, err := o.c.placement.fitShards(s.Shards, ledger.CheckpointID{}, o.now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		backups := o.c.placement.fitBackups(owners, ledger.CheckpointID{}, o.now)[:s.Ranks]
+		if slices.Sort(backups); strings.Join(backups, " ") != "ps-1 ps-2 ps-3 ps-4" {
+			t.Errorf("%s has the backups of its states on %v", s.Name, backups)
+		}
 	}
 }
 

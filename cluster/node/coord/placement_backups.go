@@ -25,6 +25,9 @@ func (p *placement) fitBackups(owners []string, from ledger.CheckpointID, now ti
 	}) {
 		return nil
 	}
+	if p.cfg.StripeBackups {
+		return place.StripedBackups(p.cfg.Job, owners, nodes)
+	}
 	return place.Backups(p.cfg.Job, owners, nodes)
 }
 
