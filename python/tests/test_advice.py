@@ -80,7 +80,6 @@ class Jobs(Case):
         with self.assertLogs("tributary"):
             self.assertEqual(push(join("named"), 1), 1)
 
-    @long
     def test_jobs_that_have_ended(self):
         def come():
             self.join(torch.nn.ParameterDict({"w": torch.nn.Parameter(torch.ones(2))}), "over", settings=SMALL)

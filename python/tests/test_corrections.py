@@ -56,7 +56,6 @@ class Corrections(InFolder):
             for strategy in STRATEGIES:
                 self.assert_follows_paper(strategy, clients(lightning_loop))
 
-    @long
     def test_other_ways_to_step(self):
         def closures(model, data, optimizer):
             for i, (x, y) in enumerate(data):
@@ -149,7 +148,6 @@ class Corrections(InFolder):
                                     federated={"clients": 6, "rounds": 40, "fraction_train": 0.5})
         np.testing.assert_allclose(result.arrays[0][0], (curvature * centre).sum(0) / curvature.sum(0), rtol=0, atol=0.05)
 
-    @long
     def test_one_digest_after_a_resume_and_with_an_executor(self):
         def interrupt(round, arrays):
             if round == 3:

@@ -69,16 +69,22 @@ class Launcher(Launch):
         self.assertEqual([out.count(text) for text in ("computes the same", "another gradient", "stopped at step 6")], [1, 1, 1], out)
         self.assertRegex(self.run_to_end("--fresh", "--drill", "8", "fit.py", "opt.version"), "(?s)computes the same.*takeover is skipped")
 
-    @long
-    def test_takeover(self):
+    def drill_takeovers(self, *cases):
         self.script(TAKEOVER, start="")
-        for fault, text in (("sound", "finished after 36 steps"), ("crash", "not survive a takeover.*AssertionError"),
-                            ("rate", "had the learning rate.*batches.step"), ("refused", "not survive a takeover.*JobDiffers")):
+        for fault, text in cases:
             with self.subTest(fault):
                 out = self.run_to_end("-n", "2", "--fresh", "--max-restarts", "0", "--drill", "12", "fit.py", fault, code=int(fault != "sound"))
                 self.assertRegex(out, "(?s)computes the same.*stays away until step 25")
                 self.assertRegex(out.splitlines()[-1], text)
                 self.assertEqual("has rejoined" in out, fault == "sound", out)
+
+    def test_takeover_that_changes_the_rate(self):
+        self.drill_takeovers(("rate", "had the learning rate.*batches.step"))
+
+    @long
+    def test_takeover(self):
+        self.drill_takeovers(("sound", "finished after 36 steps"), ("crash", "not survive a takeover.*AssertionError"),
+                             ("refused", "not survive a takeover.*JobDiffers"))
 
     def test_refused_process_is_named(self):
         self.script("train(steps=-1 if ME else 1)")
@@ -140,7 +146,6 @@ class Scripts(Jobs):
                 run = Forked(self, job, drill=[3], processes=1)
                 self.assertEqual(re.findall("computes the same|differs by .* %|another gradient", run.said + run.differs), [text])
 
-    @long
     @unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers and pytorch_lightning are not installed")
     def test_frameworks(self):
         import lit

@@ -115,7 +115,6 @@ class External(WithFaults):
         self.assertEqual(self.run_job(seed=9), expected())
         self.assertEqual(len(self.said("every process runs")), 1)
 
-    @long
     def test_restarts_in_the_second_phase(self):
         for step, rank in (0, 0), (6, 1):
             self.die_in_second_phase(step, rank)
@@ -125,7 +124,6 @@ class External(WithFaults):
         self.run_job(until=0)
         self.assertEqual(self.run_job(seed=1), expected())
 
-    @long
     def test_options_that_the_servers_lack(self):
         def make(model):
             return [optim.Adam(model.layers.parameters(), maximize=True), optim.Rprop(model.rare.parameters())]
@@ -146,7 +144,6 @@ class External(WithFaults):
         got = self.run_job(make, before_step=nothing, clip=0.02, settings={"optimizer": {"clip": {"value": 0.01}}})
         self.assertEqual(got, expected(make, before_step=clip))
 
-    @long
     def test_schedulers(self):
         def cycle(optimizer):
             return lr_scheduler.OneCycleLR(optimizer, 0.5, total_steps=STEPS + 1)
@@ -167,7 +164,6 @@ class External(WithFaults):
             opt.close()
         self.assertEqual(weights(model), weights(twin))
 
-    @long
     def test_scheduler_inside_of_a_wrapper(self):
         class Scheduled:
             def __init__(self, inner):
@@ -186,7 +182,6 @@ class External(WithFaults):
         self.assertEqual(self.run_job(make, before_step=nothing), expected(make, before_step=nothing))
         self.assertEqual(self.said("scheduler"), [])
 
-    @long
     def test_schedule_of_the_job(self):
         def make(model):
             return [LARS([{"params": model.layers.parameters()}, {"params": model.rare.parameters(), "lr": 0.25}])]
@@ -228,7 +223,6 @@ class External(WithFaults):
             self.assertEqual(weights(model) == before, rank == 0 or step == 1)
         self.assertEqual(optimizer.count, 3)
 
-    @long
     def test_stop(self):
         model = Layers()
         optimizers = all_five(model)
@@ -278,7 +272,6 @@ class External(WithFaults):
         self.assertEqual(opt.state_dict()["missing"], "Lookahead has no state_dict()")
         self.assertTrue(self.said("state_dict() lacks the state"))
 
-    @long
     def test_buffers_and_sparse_gradients(self):
         class Sparse(torch.nn.Module):
             def __init__(self):
@@ -368,7 +361,6 @@ class External(WithFaults):
         opt.step(lambda: model(0, 0))
         self.assertNotEqual(weights(model), weights(Layers()))
 
-    @long
     def test_other_optimizer_after_a_restart(self):
         self.run_job(lambda model: [LARS(model.parameters())], until=2)
         with self.assertRaisesRegex(tributary.Invalid, "that of LARS with 1 parameter groups, and this script has GlobalScale"):
@@ -440,7 +432,6 @@ class Stops(WithFaults):
         self.assertEqual(self.run_job(), expected())
 
 
-@long
 class LostServers(WithJobs):
     servers = 3
 

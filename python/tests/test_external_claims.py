@@ -7,7 +7,7 @@ from unittest import mock
 
 import torch
 
-from cluster import HANG_SECONDS, long, until
+from cluster import HANG_SECONDS, until
 from own_optimizers import LARS, Layers, Rounding, all_five, set_rates, train, train_plain, weights
 from test_external import STEPS, Killed, WithFaults, expected, nothing
 from tributary._wrap.two_phases import TwoPhases
@@ -97,7 +97,6 @@ class Claims(WithRemoteServer):
         self.assertEqual(self.run_two(makes.__getitem__), [expected(makes[0], before_step=nothing)] * 2)
         self.assertTrue(self.said("other values"))
 
-    @long
     def test_diverging_optimizer_loses_another_rank(self):
         makes = [rounding(1), rounding(2)]
         for phase in 0, 1:
@@ -105,7 +104,6 @@ class Claims(WithRemoteServer):
             got = self.run_two(makes.__getitem__, dies=(1, 5, phase), replicas=2)
             self.assertEqual(got, [expected(makes[0], before_step=nothing)])
 
-    @long
     def test_rank_0_dies_in_either_phase(self):
         for phase, replicas in (0, 1), (1, 1), (0, 2), (1, 2):
             self.new_job()

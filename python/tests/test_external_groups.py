@@ -76,13 +76,11 @@ class External(Groups):
         opt.close()
         return weights(model)
 
-    @long
     def test_groups_restart(self):
         for job, make, ranks in ("same", all_five, 1), ("divided", divided, 2):
             self.finish(self.start(2, self.train_group, job, make, 5, ranks))
             self.assertEqual(self.finish(self.start(2, self.train_group, job, make, None, ranks)), [self.ddp(make)] * 2, job)
 
-    @long
     def test_errors_reach_all_processes(self):
         def refused(pattern, job, make):
             self.assert_refused(pattern, self.train_group, job, make)

@@ -9,7 +9,6 @@ import torch
 from torch import optim
 
 import tributary
-from cluster import long
 from own_optimizers import LARS, Averaged, Layers, Lookahead, train, train_plain, weights
 from test_external import HAS_HOOKS, STEPS, WithFaults, expected, nothing
 
@@ -183,7 +182,6 @@ class Loops(WithFaults):
             twin.rare.bias.data.mul_(0.5)
         assert_same(weights(model), weights(twin))
 
-    @long
     def test_replay_after_a_restart_between_the_phases(self):
         def run():
             model, state = Layers(), {"steps": 0}

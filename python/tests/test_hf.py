@@ -16,7 +16,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import PS, Cluster, long
+from cluster import PS, Cluster
 from own_optimizers import Averaged, GlobalScale
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
@@ -118,7 +118,6 @@ class HuggingFace(unittest.TestCase):
         saved = torch.load(self.dir / "job" / "checkpoint-12" / "optimizer.pt")
         self.assertAlmostEqual(saved["param_groups"][0]["squares"], plain.optimizer.param_groups[0]["squares"], places=3)
 
-    @long
     def test_checkpoint_in_a_process_that_has_not_made_the_job(self):
         """The servers get the state of an optimizer in the workers only with the job's first step."""
         own = {"optimizer_cls_and_kwargs": (GlobalScale, {"lr": 0.05})}
@@ -135,7 +134,6 @@ class HuggingFace(unittest.TestCase):
         joined.train(resume_from_checkpoint=checkpoint)
         self.assertLess(distance(joined.model, plain.model), 1e-5)
 
-    @long
     def test_schedule_free_optimizer_after_the_end(self):
         def trainer(job):
             model = llama.llama()

@@ -132,17 +132,23 @@ class Failures(unittest.TestCase):
         self.assertEqual(self.result(second), want)
         self.assertIn(3, [d.get("step") for d in cluster.decisions("killed") if d.get("kind") == "begin"])
 
+    def lose_a_server(self, replicas, *flags):
+        cluster = self.cluster(2, *flags)
+        want = self.result(self.start(cluster, "calm"))
+        first = self.start(cluster, "lost", pause_at=5, replicas=replicas)
+        self.await_checkpoint(cluster, "lost")
+        cluster.kill("ps-2")
+        first.kill()
+        self.assertEqual(self.result(self.start(cluster, "lost", replicas=replicas)), want)
+
+    def test_failover(self):
+        self.lose_a_server(2)
+
     @long
     def test_lost_server(self):
-        for replicas, flags in (1, ()), (2, ()), (1, ("--direct", "off")):
-            with self.subTest(replicas=replicas, flags=flags):
-                cluster = self.cluster(2, *flags)
-                want = self.result(self.start(cluster, "calm"))
-                first = self.start(cluster, "lost", pause_at=5, replicas=replicas)
-                self.await_checkpoint(cluster, "lost")
-                cluster.kill("ps-2")
-                first.kill()
-                self.assertEqual(self.result(self.start(cluster, "lost", replicas=replicas)), want)
+        for flags in (), ("--direct", "off"):
+            with self.subTest(flags=flags):
+                self.lose_a_server(1, *flags)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,6 @@ import subprocess
 import sys
 
 import test_run
-from cluster import long
 
 # Process 0 crashes near the end, and returns when the other process has gone. The script needs no torch, for speed.
 LATE = """
@@ -44,12 +43,10 @@ class LastLeader(test_run.Launch):
         self.script(WAIT + LATE)
         self.assertIn("[0] leads False", self.finish(self.start("-n", "2", "fit.py", "0")))
 
-    @long
     def test_it_leads_after_a_failure(self):
         self.script(WAIT + LATE)
         self.assertIn("[0] leads True", self.finish(self.start("-n", "2", "fit.py", "1"), code=1))
 
-    @long
     def test_it_does_not_lead_after_another_machine(self):
         self.script(WAIT + LATE)
         self.env["TRIBUTARY_TOKEN"] = "shared"

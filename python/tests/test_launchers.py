@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster, long, until
+from cluster import Cluster, until
 from tributary._base import launchers
 from tributary._launch.experiments import describe_script
 
@@ -145,7 +145,6 @@ class Jobs(unittest.TestCase):
             self.join("--data a --log-dir 12:00", srun(14)).pull()
         self.assertIn("this run gets its model", logs.output[0])
 
-    @long
     def test_a_silent_launch_has_ended_and_is_refused_when_it_wakes(self):
         for ranks in "1", "2":  # The old launch wakes up as a spare, or gets a rank.
             with self.subTest(ranks), started("", {"TRIBUTARY_RANKS": ranks, "TRIBUTARY_JOB": "silent-" + ranks}):

@@ -100,7 +100,6 @@ class Lightning(Launch):
         self.assert_close(module, twin)
         self.assertEqual(["every process runs" in line for line in lines if "resuming" not in line], [True], lines)
 
-    @long
     def test_optimizer_in_the_workers_needs_its_checkpoint_until_the_first_step(self):
         class Own(lit.Module):
             def configure_optimizers(self):
@@ -138,7 +137,6 @@ class Lightning(Launch):
         losses = [call.kwargs["loss"] for call in push.call_args_list if not call.kwargs["null"]]
         self.assertTrue(losses and all(loss and loss < 20 for loss in losses), losses)
 
-    @long
     def test_state_after_a_rollback_and_after_its_loss(self):
         def until(step):
             with logged() as lines, self.assertRaises(MemoryError):
@@ -311,7 +309,6 @@ class Lightning(Launch):
         self.assertEqual(results, results[:1] * 3, out)
         self.assertTrue(results[0].startswith("20 8 "), out)
 
-    @long
     def test_barriers_wait_for_the_leading_process(self):
         """The leading process writes each file only when the other one is about to wait for it."""
         self.script("""

@@ -10,7 +10,6 @@ import torch
 from torch.utils.data import BatchSampler, DataLoader, DistributedSampler, WeightedRandomSampler
 
 import tributary
-from cluster import long
 from test_epochs import Jobs, network, numbered, side_by_side, warnings
 from tributary._loop.given_loader import source_of
 
@@ -71,7 +70,6 @@ class Loaders(Jobs):
         self.assertEqual(self.epochs(own), [a, b, c, a] * 2)
         self.assertEqual(self.seen(lambda opt: opt.loader(own), 3), [a, b, c] * 2)
 
-    @long
     def test_options_and_a_sampler_that_changes_with_the_epoch(self):
         def collate(examples):
             x, numbers = torch.utils.data.default_collate(examples)

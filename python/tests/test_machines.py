@@ -193,7 +193,6 @@ class StartAndEnd(Machines):
         self.ends([b], 0)
         self.says(b, "has come too late")
 
-    @long
     def test_fresh_needs_every_machine(self):
         self.prepare(3)
         self.completes(self.launch_all(), ranks=3)
@@ -210,7 +209,6 @@ class StartAndEnd(Machines):
         self.says(self.latest[0], "has another run")
         self.completes(self.launch_all("--fresh"), ranks=3)
 
-    @long
     def test_mistakes_write_nothing(self):
         self.prepare(3)
         first = self.launch(0)
@@ -299,7 +297,6 @@ class StartAndEnd(Machines):
         self.ends(self.launch_all("--from", "fit.tar"), 0)
         self.says(self.latest[2], "is not needed")
 
-    @long
     def test_a_run_of_one_machine_grows_and_a_guest_joins(self):
         self.prepare(2, shared=True)
         alone = self.unlisted("--ranks", "3")

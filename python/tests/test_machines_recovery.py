@@ -50,7 +50,6 @@ class Recovery(Machines):
         self.replace_with_empty_disks(places)
         self.resumes_at(13)
 
-    @long
     def test_two_brokers_get_a_notice(self):
         self.give_notices(4, (1, 2))
 
@@ -82,7 +81,6 @@ class Recovery(Machines):
             self.says(launcher, r"restored at step 10, .* about 1\d steps are repeated")
         self.assertTrue(list(self.dir.glob("m*/runs/fit/cluster/ps-*/fit/left-behind/gen-*-20.shard-*.db")))
 
-    @long
     def test_a_broker_and_another_lose_power(self):
         lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
         self.damage_local_backup(min({0, 1, 2} - set(lost)))  # The other broker's file is taken then.
@@ -159,7 +157,6 @@ class Recovery(Machines):
 
         self.restores_backup(lose_all)
 
-    @long
     def test_a_signal_while_waiting_to_resume(self):
         self.prepare(4)
         a, b, c, d = self.launch_all(FLAG)
@@ -340,6 +337,35 @@ class GoingBack(Machines):
         self.command(3, *shlex.split(re.search(r"repeat: \S+ (.*)", late.output)[1]))
         self.completes([*launchers, late], ranks=4)
         self.assertEqual(min(self.pulled()), 20)
+
+    def test_model_names_an_older_local_backup_and_refuses_an_abandoned_one(self):
+        def model_without_parts():
+            parts = list(self.folder(0).glob("cluster/ps-1/fit/gen-*.db"))
+            for path in parts:
+                path.rename(path.with_suffix(".away"))
+            said = subprocess.run([*self.program, "model", "fit"], cwd=self.home(0), env=self.env, text=True, capture_output=True)
+            for path in parts:
+                path.with_suffix(".away").rename(path)
+            return said.stderr
+
+        self.prepare(2)
+        backup = self.folder(0) / "whole/fit.tar"
+        launchers = self.launch_all()
+        self.reach(13)
+        self.wait_for("the local backup", backup.exists)
+        of_step_10 = backup.read_bytes()
+        self.preempt(launchers)
+        backup.write_bytes(of_step_10)
+        self.assertIn("local backup is of step 10; for step 13, copy", model_without_parts())
+
+        self.assertIn("resumes from the start", self.command(0, "resume", "fit", "--from", "start"))
+        self.gate(3)
+        self.forget_steps()
+        launchers = self.launch_all()
+        self.reach(3, checkpoint=0)
+        self.preempt(launchers)
+        backup.write_bytes(of_step_10)
+        self.assertIn("has no complete checkpoint and no local backup", model_without_parts())
 
     @long
     def test_local_backups_are_hourly_and_follow_the_history(self):

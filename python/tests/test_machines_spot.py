@@ -155,6 +155,12 @@ class Files(Spot):
         self.completes(self.launch_all("--from", "runs/fit/whole/fit.tar"), ranks=6)  # as release 0.5.0 advised
         self.assertEqual(min(self.pulled()), 10)
 
+    def test_a_local_backup_that_fails_gets_a_warning(self):
+        self.prepare(2)
+        (self.folder(0) / "whole/fit.tar").mkdir(parents=True)  # No file can take the place of a folder.
+        self.completes(self.launch_all(), ranks=2)
+        self.says(self.latest[0], "warning: this machine keeps no new local backup")
+
     @long
     @needs_mounts
     def test_model_and_backup_after_the_end_and_a_full_disk(self):
@@ -188,7 +194,6 @@ class Schedulers(Spot):
         self.assertNotIn("unfinished", launchers[0].output)
         self.completes(self.launch_all("--until-finished"), ranks=1)
 
-    @long
     def test_the_second_fold_says_that_it_trained_nothing(self):
         self.prepare(2)
         self.arguments = "--fold", "0"

@@ -246,7 +246,6 @@ class Launched(Machines):
         self.nodes_script("train(numpy_node)")
         self.assert_simulated(self.run_to_end("-n", "2", "fit.py"), numpy_node)
 
-    @long
     def test_drill(self):
         self.nodes_script("train(numpy_node)")
         out = self.run_to_end("-n", "2", "--drill", "15", "fit.py")

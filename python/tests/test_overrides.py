@@ -62,7 +62,6 @@ class OneProcess(unittest.TestCase):
     def test_overlap(self):
         self.follows(of_class("AdamW"), one_cycle, overlap=True)
 
-    @long
     def test_lost_server_changes_no_bit(self):
         """With one replica the job returns to its checkpoint, and with two the backup takes over."""
         results = []
@@ -148,7 +147,6 @@ class OneProcess(unittest.TestCase):
                 self.wrap(model, optimizer, steps=1, rule="sam")
             self.assertEqual(self.wrap(model, optimizer, steps=1).session.rule, "external")
 
-    @long
     def test_lamb_continues_from_the_jobs_state(self):
         for make in (lambda m: Lamb(m.parameters(), lr=0.01, max_grad_norm=0.5), lambda m: Lamb(groups(m), max_grad_norm=None, always_adapt=True)):
             model, twin = Net(), Net()
@@ -161,10 +159,10 @@ class OneProcess(unittest.TestCase):
             self.assert_close(model, twin)
 
 
-@long
 class TwoProcesses(unittest.TestCase):
     setUp, case = test_differential.Differential.setUp, test_differential.Differential.case
 
+    @long
     def test_idioms_equal_torch_and_survive_a_kill(self):
         cases = dict(idioms.OF_TIMM)
         schedules, optimizers = idioms.SCHEDULES.items(), idioms.SCHEDULED_OPTIMIZERS.items()
@@ -175,6 +173,7 @@ class TwoProcesses(unittest.TestCase):
             with self.subTest(name):
                 self.assertEqual(self.case(seed, idiom).check(), "equal")
 
+    @long
     def test_late_layer(self):
         case = self.case(more=idioms.LATE_LAYER)
         calm, killed = Run(case, "calm"), Run(case, "killed", ((0,), 9, "after"))

@@ -11,7 +11,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import Cluster, long
+from cluster import Cluster
 from test_run import ROOT, Launch
 
 needs_lightning = unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: it needs Lightning")
@@ -142,7 +142,6 @@ class Ported(Launch):
         with self.assertNoLogs("tributary"):
             torch.testing.assert_close(trained(True), trained(False), rtol=0, atol=0)
 
-    @long
     @needs_lightning
     def test_lightning_has_one_rank_zero_during_setup(self):
         self.env["PYTHONPATH"] += os.pathsep + os.path.dirname(__file__)

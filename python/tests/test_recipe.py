@@ -277,7 +277,6 @@ class Outsiders(Jobs):
         self.assertFalse(_global_pre_hooks())
 
 
-@long
 @unittest.skipUnless(HAS_FRAMEWORKS, "needs Accelerate and Lightning")
 class Frameworks(Jobs):
     def setUp(self):
@@ -310,6 +309,7 @@ class Frameworks(Jobs):
             yield opt, lines
         opt.close()
 
+    @long
     @unittest.skipUnless(all(map(importlib.util.find_spec, ("transformers", "pytorch_lightning"))), "needs the trainers")
     def test_trainers_say_what_they_train(self):
         import lit

@@ -8,7 +8,6 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import long
 from sites import batch_norm_client
 from test_simulate import InFolder
 from tributary._federated import client_arrays
@@ -61,7 +60,6 @@ class Memory(InFolder):
         self.assertLessEqual(int(many[0]), 1.3 * int(few[0]))
         self.assertEqual(many[1], "61deea4a6a2a")  # from release 0.5.0 with a larger memory_budget
 
-    @long
     def test_a_large_element(self):
         job = dict(initial_parameters=[np.zeros(2**21, np.float32)], federated={"clients": 9, "rounds": 1})
         Jumping.calls = 0

@@ -144,7 +144,6 @@ class Results(Workers):
             # The check of the world size rightly names the collectives with which groups.py compares results.
             self.assertEqual([line for line in lines if not re.search(r"4 batches.*: \S*groups.py:\d+$", line)], [])
 
-    @long
     @in_group(3)
     def test_meta_device_and_loaded_state(self):
         batches = TOKENS[dist.get_rank()::3].split(2)[:6]
@@ -187,7 +186,6 @@ class Results(Workers):
         with torch.no_grad():
             self.assert_same(model(TOKENS[:2]).logits, whole(TOKENS[:2]).logits)
 
-    @long
     @in_group(2)
     def test_unused_layer_keeps_its_values(self):
         """Zeros that zero_grad() has left are no gradient, so weight decay and momentum do not act."""
@@ -279,7 +277,6 @@ class Mistakes(Workers):
         self.assert_refused("sam needs the loss of a batch more than once.* not under fully_shard", self.wrap, model, "refused", rule="sam")
         self.assertNotIn("refused", self.cluster.ps("jobs"))
 
-    @long
     @in_group(2)
     def test_refused_loops(self):
         me = dist.get_rank()
@@ -300,7 +297,6 @@ class Mistakes(Workers):
             self.assert_refused("GradScaler is not supported under fully_shard", scaler.step, inner if form else joined)
             joined.close()
 
-    @long
     @in_group(2)
     def test_changes_in_one_shard_are_noticed_by_all(self):
         def second(change):
@@ -333,7 +329,6 @@ class Mistakes(Workers):
         self.assertIn("embed_tokens.weight is not sharded", logs.output[0])
         self.assertEqual("was made before" in logs.output[-1], dist.get_rank() == 0)
 
-    @long
     def test_groups_compare_themselves_with_other_workers(self):
         def work(job, parallel, seed, size, workers=2, steps=3):
             model = parallel(lora(seed))

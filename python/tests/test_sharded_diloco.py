@@ -99,7 +99,6 @@ class Learners(Groups):
         self.assert_same(final, self.of_job("leaves"))
         self.assertGreater(min(float(part.abs().max()) for part in (final - vector(llama())).split(200)), 1e-4)
 
-    @long
     @in_group(2)
     def test_ways_of_leaving(self):
         def second_fails(sync):

@@ -66,7 +66,6 @@ class SharedWorker(unittest.TestCase):
         assignments = {tuple(m["worker"] for m in d["ranks"]) for d in cluster.decisions(JOB) if d.get("ranks")}
         self.assertEqual([len(set(workers)) for workers in assignments], [2], assignments)
 
-    @long
     def test_server_is_killed(self):
         cluster, folder = self.cluster(), self.folder()
         launches = self.two_machines(cluster, folder, FAULT="pause 3")

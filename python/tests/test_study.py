@@ -114,7 +114,6 @@ class Study(ClusterCase):
             self.cluster.ps("stop", "secure-stop")
             self.finish(running, 1)
 
-    @long
     def test_a_site_that_never_delivered_halts_the_job(self):
         tributary.submit("secure-new", Site(), federated=federated(3, 3), **self.needing_all["secure"])
         with self.assertLogs("tributary"):
@@ -158,7 +157,6 @@ class Study(ClusterCase):
         self.finish(self.start("halt", sites), 9)
         self.assert_repeats_one_at_most(sites[0], finished=7)
 
-    @long
     def test_a_killed_server_repeats_at_most_one_finished_round(self):
         def kill(number):
             if number == 8 and sites[2].fits.count(8) == 1:
@@ -186,7 +184,6 @@ class Study(ClusterCase):
         until(lambda: rounds.exists() and "\n" in rounds.read_text())
         self.assertEqual(json.loads(rounds.read_text().splitlines()[0])["partial_sums"], want)
 
-    @long
     def test_the_advised_max_delta_keeps_the_model(self):
         def train(folder, secure, **limits):
             settings = self.needing_all["secure"] if secure else {}

@@ -99,7 +99,6 @@ class Scripts(Jobs):
     def test_collective_in_another_module(self):
         self.check("collective", "centring.py:5")
 
-    @long
     def test_length_of_the_loader(self):
         self.check("len(loader)", "train.py:11")
 
