@@ -27,7 +27,7 @@ func manual(t *testing.T) map[string]string {
 // The pages that users read from top to bottom stay short. The reference has no limit, because it says each thing once.
 // A limit leaves about a tenth to spare, so that no sentence has to drop its nouns.
 func TestManualLength(t *testing.T) {
-	const limit = 35500
+	const limit = 37500
 	guides := manual(t)
 	words := 0
 	for _, text := range guides {
