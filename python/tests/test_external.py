@@ -397,11 +397,11 @@ class External(WithFaults):
 class Stops(WithFaults):
     @long
     def test_large_state_survives_a_kill(self):
-        """The model has 25 M parameters, and AdamW keeps 8 bytes for each."""
+        """The model has 35 M parameters, which are more than 128 MB, and AdamW keeps 8 bytes for each."""
         class Large(torch.nn.Module):
             def __init__(self):
                 super().__init__()
-                self.weights = torch.nn.ParameterList(torch.linspace(-1, i, 5 * 10**6) for i in range(5))
+                self.weights = torch.nn.ParameterList(torch.linspace(-1, i, 7 * 10**6) for i in range(5))
 
             def forward(self, rank, step):
                 return sum(w.dot(w.detach().roll(1 + rank + step)) for w in self.weights)

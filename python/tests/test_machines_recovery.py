@@ -172,7 +172,6 @@ class Recovery(Machines):
             self.launch(i, FLAG)
         self.resumes_at(13)
 
-    @long
     @unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
     def test_copies_fail_on_a_full_disk(self):
         self.prepare(3, gate=10)  # The stop then writes no checkpoint.

@@ -113,7 +113,6 @@ class Files(Spot):
         self.assertIn("is not needed", self.outputs())
         self.assertEqual(min(self.pulled()), 13)
 
-    @long
     def test_two_machines_of_a_shared_folder_die(self):
         self.prepare(5, shared=True, timeouts={"replace": "4s"})
         self.launch_all()

@@ -60,7 +60,6 @@ class Results(Workers):
         self.assertGreater(float((vector(model) - start).abs().max()), 5e-3)
         self.assert_same(vector(model), vector(plain), within)
 
-    @long
     @in_group(3)
     def test_uneven_shards_with_ties_clipping_and_accumulation(self):
         self.against_fsdp("three", lambda: shard(llama(tie_word_embeddings=True)), clip=0.1, accumulate=2)
@@ -107,7 +106,6 @@ class Results(Workers):
         self.assertEqual(tributary.load("ddp", loaded, nats=self.nats), 4)
         self.assert_same(torch.stack([vector(finished), vector(loaded)]), want)
 
-    @long
     @in_group(2)
     def test_evaluated_weights_shadow_store_and_epochs_equal_ddp(self):
         def run(job, parallel, **options):
