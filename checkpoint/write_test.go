@@ -101,3 +101,25 @@ func TestOpenValues(t *testing.T) {
 		t.Errorf("another shape: %v", err)
 	}
 }
+
+// A process that is killed while it writes leaves nothing under the name of a checkpoint.
+func TestFileIsNamedOnlyWhenComplete(t *testing.T) {
+	d := serving(t, Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}, 0)
+	id := ledger.CheckpointID{Timeline: 1, Step: 2}
+	w, err := d.Create(0, id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := w.Add(sample()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(d.file(0, id)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the unfinished file has the checkpoint's name: %v", err)
+	}
+	if err := w.Commit(nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.Load(0, id); err != nil {
+		t.Errorf("the finished file cannot be read: %v", err)
+	}
+}

@@ -142,7 +142,6 @@ func TestOldStoreOfThreeBrokers(t *testing.T) {
 
 // TestOldStoreOfRun: `ps up --resume` restores a run whose store is older than its checkpoints, or lost, by itself.
 func TestOldStoreOfRun(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
 	start(t, "up", "ps", "up", "--plain", "--dir", dir, write(t, smallJob(t, "steps=20"))).succeeds()

@@ -61,7 +61,6 @@ func eachNetwork(t *testing.T, always string, f func(t *testing.T, spec *job.Spe
 // TestDecentralizedUp checks that ps up ends with the digest of ps simulate, also when a run of 25 rounds, which has
 // shorter steps than one of 30, is made longer.
 func TestDecentralizedUp(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	eachNetwork(t, "atc-star", func(t *testing.T, spec *job.Spec) {
 		dir := filepath.Join(t.TempDir(), "run")

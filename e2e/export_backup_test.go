@@ -192,6 +192,31 @@ func TestBackupFiles(t *testing.T) {
 	}
 }
 
+// TestBackupOfAnotherJob: a newer backup of another job with the same name does not replace the job in a run's folder.
+func TestBackupOfAnotherJob(t *testing.T) {
+	t.Parallel()
+	backupAt := func(step uint64) (*rig, []byte) {
+		r, file := newRig(t, clicksJob(t, "servers=1", "steps=30")), filepath.Join(t.TempDir(), "ads.tar")
+		r.reaches(r.trainer(), step)
+		r.ps(0, fmt.Sprint("at step ", step), "backup", "ads", "-o", file)
+		return r, []byte(contents(t, file)[file])
+	}
+	r, own := backupAt(10)
+	_, other := backupAt(20)
+	dir := filepath.Join(t.TempDir(), "run")
+	_, run := r.runFrom(dir, own)
+	run.says(`resuming job "ads" from its checkpoint at step 10 `, patience)
+	run.signal(syscall.SIGTERM)
+	run.exits(patience)
+
+	before := contents(t, dir)
+	_, run = r.runFrom(dir, other)
+	run.says(`the folder has another job named "ads" than the backup`, patience)
+	if code, _ := run.exits(patience); code != 1 || !maps.Equal(before, contents(t, dir)) {
+		t.Errorf("exit code %d, want 1 and an unchanged folder:\n%s", code, run.output())
+	}
+}
+
 // TestBackupOfPrivateJob: the budget that a job has spent stays spent.
 func TestBackupOfPrivateJob(t *testing.T) {
 	t.Parallel()

@@ -124,7 +124,6 @@ func TestLostServers(t *testing.T) {
 // TestLostFiles starts a server again without its folder, and another with a flipped bit in every file.
 // They fetch the copies: no checkpoint is given up.
 func TestLostFiles(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, moving(t, "timeouts.replace=0s"))
 	r.workers()

@@ -78,7 +78,6 @@ func TestFederated(t *testing.T) {
 
 // TestFederatedBudget: a round that does not fit into memory makes the same model.
 func TestFederatedBudget(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	spec := fedJob(t, "model={kind: mlp, hidden: [256]}", "federated.clients=60", "federated.rounds=5", "federated.fraction_train=0.8")
 	want := simulated(t, spec)
@@ -171,7 +170,6 @@ func TestSimulationKilled(t *testing.T) {
 // TestClusterReplayed: who counts in an impatient round on a cluster is a matter of time. Its
 // decisions make the same model of a simulation, also where clients came late.
 func TestClusterReplayed(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	for _, strategy := range []string{"FedYogi", "FedDyn"} {
 		spec := fedJob(t, "strategy="+strategy, "federated.fraction_train=0.5", "federated.invite=1.5", "closing={quorum: 3, grace: 1ms, deadline: 3s, late: count}")

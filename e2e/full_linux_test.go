@@ -117,7 +117,6 @@ func TestDrainWithFullDisk(t *testing.T) {
 
 // TestStopWithFullDisk: a job that cannot save its steps stops only with --force. Both commands give the number of steps.
 func TestStopWithFullDisk(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, moving(t, "servers=1", "shards=1", "workers=1", "checkpoint.every=20"))
 	r.workers()
@@ -137,7 +136,6 @@ func TestStopWithFullDisk(t *testing.T) {
 
 // TestForceWithFullDisk: a job that cannot save its steps moves only with --force, and then trains on.
 func TestForceWithFullDisk(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	for _, command := range [][]string{{"drain", "ps-1"}, {"rebalance", "moves"}, {"resume", "moves", "--shards", "3"}} {
 		t.Run(command[0], func(t *testing.T) {

@@ -6,14 +6,12 @@ import (
 	"testing"
 
 	"tributary/client"
-	"tributary/internal/tier"
 	"tributary/watch"
 )
 
 // TestTablesSurviveFailover kills a server between two steps of a job with a table and no checkpoint. Every row keeps
 // each gradient exactly once, also through the repair, which loads the rows on both replicas, and a second kill.
 func TestTablesSurviveFailover(t *testing.T) {
-	tier.Long(t)
 	const rows, dim = 500, 8
 	spec := set(t, vectorJob("rows", 30_000), append([]string{"steps=100000", "ranks=1", "embeddings={user: {dim: 8, rule: sgd, hyper: {lr: 1}, init: {kind: zeros}}}", "checkpoint.every=0"}, withBackups...)...)
 	r, restart := newBackedRig(t, spec, "shared")

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"tributary/internal/tier"
 )
 
 // workingDir runs commands in one folder, as a user does in two terminals.
@@ -129,7 +127,6 @@ func TestHelpOfRunGroupsAllFlags(t *testing.T) {
 }
 
 func TestCommandsReadKilledRun(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	w := newWorkingDir(t)
 	w.train("").kill()

@@ -35,9 +35,6 @@ func inParallel(t *testing.T, test func(t *testing.T)) {
 }
 
 func TestThreeBrokers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: the conformance suite on three brokers runs without -short")
-	}
 	t.Parallel()
 	c := startTrio(t)
 	var buckets atomic.Int64

@@ -479,6 +479,9 @@ func TestObjectiveGoesWith(t *testing.T) {
 		"objective=ctr_welfar":                                 `did you mean "ctr_welfare"?`,
 		"data.tail=0.5":                                        "data.tail: got 0.5, want how many times rarer the last class becomes: 1 to 1000",
 		"data.columns.bid=price":                               "data.columns: has no meaning for digits",
+		"objective=sy_con\nfederated.clients=3":                "objective.hyper: sy_con keeps a queue for every rank",
+
+		"objective=ensloss\nfederated.clients=3\nfederated.local={adapt: 0.1, second_order: true}": "second_order: ensloss has no second derivative",
 	} {
 		s := job.Default()
 		for _, a := range strings.Split(set, "\n") {

@@ -66,3 +66,23 @@ func TestEstimateCosts(t *testing.T) {
 		t.Errorf("a million coordinates on two ranks: %v", err)
 	}
 }
+
+// If clients take turns, a rank is another client in each round, so it must carry nothing into the next one.
+func TestSampledClientsInheritNoState(t *testing.T) {
+	for _, c := range []struct{ sets, want string }{
+		{"aggregate.rule=prospect federated.fraction_train=1", ""},
+		{"aggregate.rule=prospect federated.fraction_train=0.5", "prospect needs every client in every round"},
+		{"encoding=topk federated.fraction_train=0.5", "have no memory of earlier rounds"},
+	} {
+		s := job.Default()
+		for _, set := range strings.Fields("federated.clients=4 " + c.sets) {
+			if err := jobfile.Set(s, set); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := Compile(job.NewRecord(s, []layout.Tensor{{Name: "w", Shape: []int{100}}}))
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.sets, err, c.want)
+		}
+	}
+}
