@@ -107,7 +107,7 @@ class Cluster:
             self.dir.cleanup()
 
 
-def until(what, seconds=180):
+def until(what, seconds=HANG_SECONDS):
     """Waits until what() is true."""
     end = time.monotonic() + seconds
     while not what():
