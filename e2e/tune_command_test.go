@@ -14,11 +14,12 @@ import (
 
 // tunedScript scores its rate. In the folder $1 it lists the trials that it finished. If that folder has a file named
 // kills, trial 5 kills its worker and trial 14 waits for ever, both only on their first attempt.
+// The shell must not go on after tail, which ends by itself when the worker that reads its output has died.
 const tunedScript = `
 if [ -e "$1/kills" ]; then
 	case $TRIBUTARY_TRIAL in
-	5) mkdir "$1/worker" && kill -9 $PPID && tail -f /dev/null ;;
-	14) mkdir "$1/waiting" && tail -f /dev/null ;;
+	5) mkdir "$1/worker" && kill -9 $PPID && exec tail -f /dev/null ;;
+	14) mkdir "$1/waiting" && exec tail -f /dev/null ;;
 	esac
 fi
 awk -v x="${2#--lr=}" 'BEGIN { print "loss=" (log(x) + 4) ^ 2 }'

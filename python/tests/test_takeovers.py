@@ -157,7 +157,7 @@ class Shares(Plans):
     def test_bug_is_counted(self):
         """A restarted process may have both ranks when it meets the bug again."""
         out = self.train(2, "--max-restarts", "2", code=1, bug=10)
-        self.assertEqual((out.count("KeyError: 'a bug'\n"), out.count(REASON)), (6, 0), out)
+        self.assertEqual((out.count("] KeyError: 'a bug'"), out.count(REASON)), (6, 0), out)
 
 
 class Waiting(Plans):
