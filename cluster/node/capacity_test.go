@@ -50,6 +50,10 @@ func TestJobsDoNotShareFreeMemory(t *testing.T) {
 	if states.set(free); n.offerFor(b) != b.pipe.Takes(2, 2) || !strings.Contains(states.excess, "--capacity") {
 		t.Errorf("%d bytes are offered, and the excess is %q", n.offerFor(b), states.excess)
 	}
+	stateless := stateMemory{job: a}
+	if stateless.set(0); stateless.excess != states.excess {
+		t.Errorf("another shard of the job reports the excess %q", stateless.excess)
+	}
 	states.set(0)
 	first()
 	second()

@@ -37,12 +37,13 @@ func (m *stateMemory) observe(sh *shard.Shard, shards int, outs []shard.Out, now
 }
 
 // set records that the shard's unforeseen states take the given bytes, and logs the job's first excess on this server.
+// A shard without such states reports the excess too, because they may all be in backups, which send no reports.
 func (m *stateMemory) set(bytes int64) {
 	r, n := m.job, m.job.node
 	own, all := r.states.Add(bytes-m.bytes), n.states.Add(bytes-m.bytes)
 	m.bytes, m.excess = bytes, ""
 	needs := protocol.ProcessBytes(n.holds.Load()) + all
-	if bytes == 0 || own <= protocol.MaxStateBytes || n.memoryFor(r) == 0 || needs <= n.opts.Memory {
+	if own <= protocol.MaxStateBytes || n.memoryFor(r) == 0 || needs <= n.opts.Memory {
 		return
 	}
 	m.excess = fmt.Sprintf("%s needs about %s, of which the states of this job's ranks take %s, and its --capacity is %s",
