@@ -234,3 +234,14 @@ func TestLoad(t *testing.T) {
 	p.push(p.primary, 0)
 	p.at(p.backup, 1)
 }
+
+// A reader may ask before the first tick has told both shards which progress of their load to report.
+func TestLoadProgressBeforeTheFirstTick(t *testing.T) {
+	p := newPair(t, func(_ int, c *Config) { c.Shard.First = true })
+	p.settle()
+	part := snapshot.Section{Name: "params", Range: p.primary.cfg.Shard.Layout.Chunk(0), F32: make([]float32, chunkLen)}
+	p.primary.CheckpointRead(p.takeDisk(p.primary), []snapshot.Section{part})
+	if h := p.ask(p.primary, 0, wire.Lookup, wire.Found, 0).H; h.Code != wire.ErrBusy {
+		t.Errorf("the loading shard answers with %v", h.Code)
+	}
+}
