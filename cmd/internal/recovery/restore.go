@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
@@ -195,10 +196,20 @@ func (r *Restorer) plan(ctx context.Context, folders *survey) ([]admin.Restorati
 			}
 			return nil
 		})
-		all, err := admin.PlanRestoreFrom(attempt, folders.ask, r.c.Store, servers)
-		again := err != nil && !admin.Sleep(attempt, 2*machines.Silence) && ctx.Err() == nil
+		all, err := r.planWith(attempt, folders, servers)
+		again := err != nil && attempt.Err() != nil && ctx.Err() == nil
 		if done(); !again {
 			return all, err
 		}
 	}
+}
+
+// planWith asks the given servers, and repeats that after an error for as long as a failed machine can go unnoticed. A
+// server that has just started may be ready before the other brokers know its subscriptions.
+func (r *Restorer) planWith(ctx context.Context, folders *survey, servers []string) ([]admin.Restoration, error) {
+	all, err := admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+	for end := time.Now().Add(2 * machines.Silence); err != nil && time.Now().Before(end) && admin.Sleep(ctx, 4*retryEvery); {
+		all, err = admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+	}
+	return all, err
 }

@@ -180,3 +180,13 @@ func TestErrorOfBackupFileSaysWhatHasChanged(t *testing.T) {
 		}
 	})
 }
+
+// The brokers of a new run may not yet know the subscriptions of a server that is ready.
+func TestRestoreAsksASlowServerAgain(t *testing.T) {
+	inRun(t, 3, func(r *run) {
+		r.unlistedUntil = time.Now().Add(machines.Silence)
+		r.check(r.machines[0].open(""))
+		r.unlistedUntil = time.Now().Add(time.Hour)
+		r.fails(r.machines[0].open(""), "no subscription yet")
+	})
+}

@@ -34,6 +34,8 @@ type run struct {
 	store    authority.Authority
 	rec      *job.Record
 
+	unlistedUntil time.Time // Before this time, requests for the servers' folders fail.
+
 	mu      sync.Mutex // guards the following fields, and those of the machines that say so
 	states  machines.View
 	changed chan struct{}
@@ -267,6 +269,9 @@ func (m *machine) Update(change func(*machines.State)) {
 
 // Ask implements [Servers], like the next methods.
 func (r *run) Ask(ctx context.Context, server, what string, req []byte, out any) error {
+	if what == "orphans" && time.Now().Before(r.unlistedUntil) {
+		return fmt.Errorf("%s has no subscription yet", server)
+	}
 	for place, m := range r.machines {
 		if node := m.server(); node != nil && machines.ServerName(place) == server && ctx.Err() == nil {
 			return node.Answer(what, req, out)
