@@ -3,6 +3,7 @@ package faults
 import (
 	"time"
 
+	"tributary/job"
 	"tributary/ledger"
 	"tributary/replica"
 )
@@ -41,6 +42,9 @@ func (p *Plan) drawBackups(d *dice) {
 	}
 	if p.Memory.Batch == 1 { // With hundreds of batches, the slowest backup makes one checkpoint take minutes.
 		b.Lag = min(b.Lag, 50*time.Millisecond)
+	}
+	if p.Waits.Deadline > 0 { // Under a shorter deadline, no update would ever have passed both replicas in time.
+		p.Waits.Deadline = max(p.Waits.Deadline, job.Duration(500*time.Millisecond+2*b.Lag))
 	}
 	b.Damage, b.Ambush = 0.01*float64(d.pick(0, 1)), 0.15*float64(d.pick(0, 3))
 	if d.chance(0.3) {
