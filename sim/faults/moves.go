@@ -47,6 +47,9 @@ func (n *serverNode) leave(exits bool) {
 	if w.plan.Operator.Alone { // No step may be lost, so --leave-timeout must let a slow backup handle its backlog.
 		deadline += 50 * w.plan.Backups.Lag
 	}
+	if w.plan.Operator.Alone && w.plan.Memory.Batch > 0 { // A checkpoint in batches waits for that backup many times.
+		deadline += 150 * w.plan.Backups.Lag
+	}
 	if !exits && w.operating {
 		deadline = w.now + commandTime
 	}
