@@ -95,6 +95,8 @@ class Testbed(contextlib.ExitStack):
     def _show_log(self, error: object, *_: object) -> None:
         if error:
             print(self.log.read_text()[-3000:], file=sys.stderr)
+            for log in sorted(self.folder.rglob("log.jsonl")):  # The folder is deleted next.
+                print(log.relative_to(self.folder), *log.read_text().splitlines()[-5:], sep="\n", file=sys.stderr)
 
     def start(self, *command: str, **env: str) -> subprocess.Popen:
         process = subprocess.Popen(
