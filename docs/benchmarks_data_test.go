@@ -21,8 +21,6 @@ type measurements struct {
 
 // measuredRow is one command, which has measured some variants and their baseline in each run.
 type measuredRow struct {
-	// System is set for a row that was measured apart from the others.
-	System   *struct{ Version, Processor string }
 	Settings map[string]any
 	Runs     []struct {
 		BusyShare float64 `json:"busy_share"`

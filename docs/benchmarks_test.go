@@ -2,7 +2,6 @@ package docs
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -59,14 +58,8 @@ func (t *table) add(cells ...any) {
 }
 
 func (m *measurements) system() string {
-	apart := ""
-	for _, name := range slices.Sorted(maps.Keys(m.Rows)) {
-		if s := m.Rows[name].System; s != nil {
-			apart += fmt.Sprintf("The row `%s` of that file is from version %s, on this processor: %s.\n", name, s.Version, s.Processor)
-		}
-	}
 	return fmt.Sprintf("Version %s was measured with torch %s, on Linux with %d GiB and %d cores of this processor:\n%s. "+
-		"Before each run, the cores were at most %.0f %% busy.\n%s", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest(), apart)
+		"Before each run, the cores were at most %.0f %% busy.\n", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest())
 }
 
 func (m *measurements) headline() string {
