@@ -5,10 +5,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"tributary/internal/bubble"
 )
 
 func TestSlowPartIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var said strings.Builder
 		var c Cmd
 		c.place.Log = "log.jsonl"
