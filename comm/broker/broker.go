@@ -188,7 +188,7 @@ func Start(o Options) (*Broker, error) {
 		settings, err = b.opts.settings()
 	}
 	if err == nil {
-		srv, err = server.NewServer(settings)
+		srv, err = b.opts.newServer(settings)
 	}
 	if err != nil {
 		b.closeStore()

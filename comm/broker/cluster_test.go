@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"tributary/comm/keys"
 	"tributary/internal/ports"
 )
 
@@ -110,9 +111,17 @@ func TestRoutePortInUse(t *testing.T) {
 
 // A broker that replaces another one under a new name is refused before it becomes a voter.
 func TestNewName(t *testing.T) {
+	t.Run("without keys", func(t *testing.T) { testNewName(t, nil) })
+	t.Run("with keys", func(t *testing.T) {
+		_, address := ports.Free(t, 1)
+		testNewName(t, newKeys(t, address))
+	})
+}
+
+func testNewName(t *testing.T, k *keys.Broker) {
 	free, routes := ports.Free(t, 3)
 	start := func(name string, i int) (*Broker, error) {
-		b, err := Start(Options{Name: name, Cluster: Cluster{Name: "c", Size: 3, Port: free[i], Routes: routes}})
+		b, err := Start(Options{Name: name, Keys: k, Cluster: Cluster{Name: "c", Size: 3, Port: free[i], Routes: routes}})
 		if err == nil {
 			t.Cleanup(func() { b.Close() })
 		}

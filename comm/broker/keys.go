@@ -70,6 +70,28 @@ func (o Options) secure(s *server.Options) error {
 	return nil
 }
 
+// newServer returns a NATS server that has not started, and that will have the cluster's account before it listens.
+//
+// NATS itself loads the account that early only if the store has one of its streams. Otherwise it waits for the first
+// client, and refuses that client if a route registers a placeholder for the account at the same moment.
+func (o Options) newServer(settings *server.Options) (*server.Server, error) {
+	srv, err := server.NewServer(settings)
+	if err != nil || o.Keys == nil || o.hasStream() {
+		return srv, err
+	}
+	if _, err := srv.LookupAccount(o.Keys.Account); err != nil {
+		srv.Shutdown()
+		return nil, fmt.Errorf("load the account of %s: %w", o.Keys.Dir, err)
+	}
+	return srv, nil
+}
+
+// hasStream reports whether the store has a stream of the cluster's account.
+func (o Options) hasStream() bool {
+	streams, _ := os.ReadDir(filepath.Join(o.StoreDir, server.JetStreamStoreDir, o.Keys.Account, "streams")) // A new store lacks the folder.
+	return len(streams) > 0
+}
+
 // checkStoreKeys returns an error if the store belongs to another account than the broker's. NATS keeps a store for
 // each account, so the broker would seem to have lost all jobs. It reports whether the store is new and needs accountFile.
 func (o Options) checkStoreKeys() (unclaimed bool, err error) {

@@ -38,7 +38,7 @@ func (b *Broker) checkNewName() error {
 		return err
 	}
 	settings.JetStream = false
-	srv, err := server.NewServer(settings)
+	srv, err := o.newServer(settings)
 	if err != nil {
 		return err
 	}
