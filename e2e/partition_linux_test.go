@@ -115,9 +115,9 @@ func bridgedBrokers(t *testing.T) (urls []string, pids []int) {
 		ip(t, p.pid(), "link set lo up", "addr add "+host+"/24 dev eth0", "link set eth0 up")
 		urls, pids = append(urls, "nats://u:p@"+host+":4222"), append(pids, p.pid())
 	}
-	for _, url := range urls {
-		nc := connect(t, url)
-		await(t, patience, say("all routes exist"), func() bool { return len(comm.BrokerReach(t.Context(), nc).Peers) == 2 })
+	for i, url := range urls {
+		nc, name := connect(t, url), fmt.Sprint("b", i) // The connection leaves a broker that lacks a route, so it asks by name.
+		await(t, patience, say("all routes exist"), func() bool { return len(comm.AskReach(t.Context(), nc, name).Peers) == 2 })
 	}
 	return urls, pids
 }
