@@ -31,6 +31,8 @@ func (s *Session) Waiting(now time.Duration) string {
 		return "waiting for a round that asks a client of this worker"
 	case len(s.ranks.served) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
 		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
+	case len(s.ranks.served) == 0 && s.led.Moving && !s.led.AtStop() && s.hasRoomForWorker():
+		return "waiting for a rank to serve: the job first completes its current step and takes a checkpoint; reason: " + s.led.Reason
 	case len(s.ranks.served) == 0 && s.plan.Bundle > 1:
 		return fmt.Sprintf("waiting as a spare: each of the job's %d bundles has a worker", s.plan.Ranks/s.plan.Bundle)
 	case len(s.ranks.served) == 0:
@@ -50,6 +52,17 @@ func (s *Session) Waiting(now time.Duration) string {
 		return text
 	}
 	return s.joining.waitText
+}
+
+// hasRoomForWorker reports whether the job has enough ranks, or bundles, to occupy one more worker.
+func (c *core) hasRoomForWorker() bool {
+	workers := map[string]bool{}
+	for _, m := range c.led.Ranks {
+		if m.Worker != "" {
+			workers[m.Worker] = true
+		}
+	}
+	return len(workers) < c.plan.Ranks/max(1, c.plan.Bundle)
 }
 
 // describeSilence names the server of a shard that does not answer, and says what to do if that lasts.
