@@ -288,6 +288,9 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		}
 		fmt.Fprintf(w, "waiting for\t%s%s\n", x, since)
 		hint(x.Hint, x.Command)
+		if s.Moving != "" && !s.Ended() { // Without a wait, the verdict below names the move.
+			fmt.Fprintf(w, "pending\ta pause at a checkpoint, after which the job resumes by itself; reason: %s\n", s.Moving)
+		}
 	}
 	if s.MissingRoutes != "" {
 		fmt.Fprintf(w, "trouble\t%s\n", s.MissingRoutes)

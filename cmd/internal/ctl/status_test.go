@@ -51,3 +51,18 @@ func TestStatusShowsShardsOnlyWhenNeeded(t *testing.T) {
 		}
 	}
 }
+
+// A move can wait for a long step. The status names it once, also if the job waits for the workers of that step.
+func TestStatusShowsAPendingMove(t *testing.T) {
+	const reason = "a further server takes shards"
+	for _, wait := range []*watch.Wait{nil, {Kind: watch.ForWorker, Names: []string{"w1"}, Text: "w1", Seconds: 240}} {
+		s := &watch.Status{Job: "j", State: watch.Running, Step: 3, Steps: 9, WaitingFor: wait, Moving: reason}
+		var out strings.Builder
+		if err := new(StatusCmd).print(&out, s, &job.Record{Spec: job.Default()}); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Count(out.String(), reason) != 1 {
+			t.Errorf("want the reason of the move once:\n%s", &out)
+		}
+	}
+}
