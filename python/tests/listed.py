@@ -209,16 +209,22 @@ class Machines(Launch):
 
         self.wait_for(what, holds, every=0.5)
 
-    def wait_for_shards(self, i, places):
-        """A move that the launchers have begun waits for the step at the gate, so an operator's command hastens it."""
-        want = {f"ps-{place + 1}" for place in places}
+    def wait_for_placement(self, i, what, condition):
+        """Waits for a status in which shards or ranks have moved.
 
+        A move that the launchers have begun waits for the step at the gate, and new workers get their ranks only after
+        that move. So an operator's command hastens it.
+        """
         def placed(status):
             if status.get("moving") == "a further server takes shards":
                 self.command(i, "rebalance", "fit")
-            return {x["node"] for x in status["shards"] or ()} == want
+            return condition(status)
 
-        self.wait_for_status(i, f"shards on {want}", placed)
+        self.wait_for_status(i, what, placed)
+
+    def wait_for_shards(self, i, places):
+        want = {f"ps-{place + 1}" for place in places}
+        self.wait_for_placement(i, f"shards on {want}", lambda s: {x["node"] for x in s["shards"] or ()} == want)
 
     def wait_for_health(self):
         """Waits until all machines have shards, and the run could survive the next loss."""

@@ -308,7 +308,7 @@ class StartAndEnd(Machines):
         self.reach(15)
         self.assertEqual(min(self.pulled()), 13)
         guest = self.unlisted("--creds", "runs/fit/keys/workers.creds")
-        self.wait_for("ranks for the guest", lambda: self.pulled(9))
+        self.wait_for_placement(0, "ranks for the guest", lambda _: self.pulled(9))
         (self.dir / "slow-9").touch()
         self.gate(40)
         self.says(launchers[0], "for the processes of other machines")

@@ -453,7 +453,8 @@ class FaultyHardware(Machines):
         self.assertEqual(max(self.pulled(2)), 13)
         c.kill()
         c = self.launch(2, FLAG, "-n", "2")
-        self.wait_for_status(0, "its scripts", lambda s: any(w["alive"] and len(w["ranks"] or ()) == 2 and w["name"].startswith("m3-") for w in s["workers"]))
+        self.wait_for_placement(0, "its scripts", lambda s: any(
+            w["alive"] and len(w["ranks"] or ()) == 2 and w["name"].startswith("m3-") for w in s["workers"]))
         self.gate(40)
         self.ends([a, b, c], 1)
         self.says(a, "halted: .* step 30")
