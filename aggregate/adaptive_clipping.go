@@ -3,6 +3,7 @@ package aggregate
 import (
 	"math"
 
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -76,7 +77,7 @@ func (t *threshold) at(x float64) float64 {
 // next is the value after a step in which a part of the contributions was not above
 // it. It stays a positive number.
 func (t *threshold) next(now, below float64) float64 {
-	return min(max(float64(now*math.Exp(-float64(t.rate*(below-t.quantile)))), 1e-30), 1e30)
+	return min(max(float64(now*portable.Exp(-float64(t.rate*(below-t.quantile)))), 1e-30), 1e30)
 }
 
 // Spec returns the description of the aggregation rule.

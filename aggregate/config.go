@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -111,9 +112,9 @@ func configLength(k *Step, g solve.Matrix, along []float64, norm float64, mode s
 	case "geometric":
 		logs := 0.0
 		for _, x := range norms {
-			logs += math.Log(x)
+			logs += portable.Log(x)
 		}
-		mean = math.Exp(logs / n)
+		mean = portable.Exp(logs / n)
 	case "rank":
 		for i := range k.M {
 			if k.Rows[i].Rank == rank {

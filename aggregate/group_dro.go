@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -133,7 +134,7 @@ func (r *groupDRO) ascend(k *Step, losses, _ []float64) []float64 {
 	sum := 0.0
 	next := make([]float64, len(q))
 	for g, l := range losses {
-		next[g] = float64(q[g] * math.Exp(float64(r.v.Float("step_size")*(l-top))))
+		next[g] = float64(q[g] * portable.Exp(float64(r.v.Float("step_size")*(l-top))))
 		sum += next[g]
 	}
 	if sum > 0 {

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -68,7 +69,7 @@ func (r *mConfig[T]) Solve(k *Step) {
 	correct := make([]float64, r.ranks)
 	for i := range of {
 		of[i] = make([]float64, len(all))
-		correct[i] = 1 / (1 - math.Pow(r.b1, k.Next[i]))
+		correct[i] = 1 / (1 - portable.Pow(r.b1, k.Next[i]))
 		of[i][len(k.Rows)+i] = correct[i]
 	}
 	for i := range k.M {
@@ -97,8 +98,8 @@ func (r *mConfig[T]) Solve(k *Step) {
 	for i := range y {
 		k.Coef[i] = float64(y[i] * scale * correct[i])
 	}
-	k.Coef[r.ranks] = 1 - math.Pow(r.b1, k.Next[r.ranks])
-	k.Coef[r.ranks+1] = 1 - math.Pow(r.b2, k.Next[r.ranks])
+	k.Coef[r.ranks] = 1 - portable.Pow(r.b1, k.Next[r.ranks])
+	k.Coef[r.ranks+1] = 1 - portable.Pow(r.b2, k.Next[r.ranks])
 }
 
 // Combine updates the gradient average of each contributing rank, and writes a weighted sum of all ranks' averages,

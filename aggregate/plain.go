@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -63,7 +64,7 @@ func softmax(x []float64) []float64 {
 	}
 	y := make([]float64, len(x))
 	for i, v := range x {
-		y[i] = math.Exp(v - top)
+		y[i] = portable.Exp(v - top)
 	}
 	sum := solve.Sum(y)
 	for i := range y {

@@ -3,6 +3,7 @@ package aggregate
 import (
 	"math"
 
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -41,15 +42,15 @@ func qFair(k *Step, q, l float64, deltas bool) {
 	if k.Idle = !(top > 0); k.Idle {
 		return
 	}
-	power := math.Pow(top, q)
+	power := portable.Pow(top, q)
 	for i := range k.M {
 		loss := max(k.Rows[i].Loss+qFairEps, qFairEps)
-		f, square := math.Pow(loss/top, q), k.Sums[0][i]
+		f, square := portable.Pow(loss/top, q), k.Sums[0][i]
 		if deltas {
 			square = float64(square * l * l)
 		}
 		k.Weights[i] = float64(l * f)
-		if k.Own[i] = math.Pow(loss, q); !(power > 1e-300 && power < 1e300) {
+		if k.Own[i] = portable.Pow(loss, q); !(power > 1e-300 && power < 1e300) {
 			k.Own[i] = f // no float64 has what a client weighs by itself
 		}
 		total += float64(q*f/loss*square) + float64(l*f)

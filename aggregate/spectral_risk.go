@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -56,10 +57,10 @@ func spectrum(v Values, n int) []float64 {
 		tail := v.Float("tail")
 		below = func(x float64) float64 { return max(0, x-(1-tail)) / tail }
 	case "extremile":
-		below = func(x float64) float64 { return math.Pow(x, v.Float("draws")) }
+		below = func(x float64) float64 { return portable.Pow(x, v.Float("draws")) }
 	case "esrm":
 		rho := v.Float("rho")
-		below = func(x float64) float64 { return math.Expm1(float64(rho*x)) / math.Expm1(rho) }
+		below = func(x float64) float64 { return portable.Expm1(float64(rho*x)) / portable.Expm1(rho) }
 	default:
 		below = func(x float64) float64 { return x }
 	}
@@ -99,13 +100,13 @@ func riskWeights(losses, sigma []float64, cost float64, penalty string) []float6
 	}
 	logs := make([]float64, n)
 	for i, s := range sigma {
-		logs[i] = math.Log(s) // −Inf of 0
+		logs[i] = portable.Log(s) // −Inf of 0
 	}
 	fit := solve.Isotonic(n, func(lo, hi int) float64 {
-		return logSumExp(l[lo:hi]) - logSumExp(logs[lo:hi]) - math.Log(float64(n))
+		return logSumExp(l[lo:hi]) - logSumExp(logs[lo:hi]) - portable.Log(float64(n))
 	})
 	for place, y := range fit {
-		q[by[place]] = math.Exp(l[place]-y) / float64(n)
+		q[by[place]] = portable.Exp(l[place]-y) / float64(n)
 	}
 	return q
 }
@@ -118,7 +119,7 @@ func logSumExp(x []float64) float64 {
 	}
 	sum := 0.0
 	for _, v := range x {
-		sum += math.Exp(v - top)
+		sum += portable.Exp(v - top)
 	}
-	return top + math.Log(sum)
+	return top + portable.Log(sum)
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"tributary/aggregate/solve"
+	"tributary/internal/portable"
 	"tributary/optim"
 )
 
@@ -42,7 +43,7 @@ func init() {
 		Hypers:  []optim.Hyper{faulty(1)},
 		New: func(v Values) (Solver, error) {
 			// Each costs the cube of the ranks: a tenth of a second in all.
-			f, err := v.subsets("smea", min(5_000, math.Floor(1e8/math.Pow(float64(v.Ranks), 3))))
+			f, err := v.subsets("smea", min(5_000, math.Floor(1e8/portable.Pow(float64(v.Ranks), 3))))
 			return &solver{Spec{Name: "smea", By: v.By, Passes: []Pass{{Sums: Distances}}}, func(k *Step) {
 				d, size, best := k.distances(), max(1, k.M-f), math.Inf(1)
 				k.meanOf(bestSubset(k.M, size, func(set []int, _ float64) float64 {

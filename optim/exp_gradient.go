@@ -1,8 +1,7 @@
 package optim
 
 import (
-	"math"
-
+	"tributary/internal/portable"
 	"tributary/internal/vec"
 )
 
@@ -45,7 +44,7 @@ func (r *expGradient[T]) Apply(_ int, k *Step, s *Span[T]) {
 // logarithms overwrites dst with those of probabilities, and returns it.
 func logarithms[T Float](dst, p []T) []T {
 	for i, x := range p {
-		dst[i] = T(math.Log(max(float64(x), 1e-37)))
+		dst[i] = T(portable.Log(max(float64(x), 1e-37)))
 	}
 	return dst
 }

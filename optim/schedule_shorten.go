@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+
+	"tributary/internal/portable"
 )
 
 // Shortened returns the schedule for a job of now updates, given one that is valid for was updates. The warm-up, the decay, periods, milestones and
@@ -25,7 +27,7 @@ func (s ScheduleSpec) Shortened(was, now uint64) ScheduleSpec {
 	s.Over, s.Every, s.Decay = span(s.Over), span(s.Every), span(s.Decay)
 	if s.Kind == "exponential" { // the factor makes up for a period that was rounded
 		power := float64(max(s.Every, 1)) * float64(was) / (float64(max(every, 1)) * float64(now))
-		s.Factor = max(math.Pow(s.Factor, power), math.SmallestNonzeroFloat64)
+		s.Factor = max(portable.Pow(s.Factor, power), math.SmallestNonzeroFloat64)
 	}
 	s.Milestones = slices.Clone(s.Milestones)
 	for i, m := range s.Milestones {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"tributary/internal/mistake"
+	"tributary/internal/portable"
 )
 
 // Set is a convex set that parameters are kept in: each vector, and each row of a matrix, on
@@ -139,11 +140,11 @@ func normalize(x []float64, logarithms bool) {
 		top = max(top, v)
 	}
 	for _, v := range x {
-		sum += math.Exp(v - top)
+		sum += portable.Exp(v - top)
 	}
-	for i, log := 0, math.Log(sum); i < len(x); i++ {
+	for i, log := 0, portable.Log(sum); i < len(x); i++ {
 		if x[i] = x[i] - top - log; !logarithms {
-			x[i] = math.Exp(x[i])
+			x[i] = portable.Exp(x[i])
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"tributary/aggregate"
+	"tributary/internal/portable"
 	"tributary/internal/vec"
 	"tributary/optim"
 )
@@ -66,7 +67,7 @@ func (r *mean[T]) Spec() *aggregate.Spec { return &r.spec }
 func (r *mean[T]) Solve(k *aggregate.Step) {
 	clip := r.clip
 	if r.spec.State > 0 {
-		clip *= math.Exp(k.State[0])
+		clip *= portable.Exp(k.State[0])
 	}
 	// Rounding moves each element by up to half a step, and the rounded update must still be no longer than C.
 	length := r.clipUnits*(1-r.margin) - math.Sqrt(float64(k.Layout.P))/2
@@ -85,7 +86,7 @@ func (r *mean[T]) Solve(k *aggregate.Step) {
 		r.normal(Key(k.Secret).with("count", k.T), draw[:], 0)
 		count += math.RoundToEven(draw[0]*r.countNoise*r.countUnits) / r.countUnits
 		next := k.State[0] - float64(r.rate*(count/r.expected+0.5-r.quantile))
-		k.Next[0] = min(max(next, math.Log(MinClip/r.clip)), math.Log(MaxClip/r.clip))
+		k.Next[0] = min(max(next, portable.Log(MinClip/r.clip)), portable.Log(MaxClip/r.clip))
 	}
 }
 

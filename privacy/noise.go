@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"math"
 	mathrand "math/rand/v2"
+
+	"tributary/internal/portable"
 )
 
 // Key is the secret from which samples and noise follow. A process that knows it can remove the noise, so it must never
@@ -55,7 +57,7 @@ func (k Key) Normal(dst []float64, at int) {
 			if s >= 1 || s == 0 {
 				continue
 			}
-			scale := math.Sqrt(-2 * math.Log(s) / s)
+			scale := math.Sqrt(-2 * portable.Log(s) / s)
 			for _, x := range [2]float64{u, v} {
 				if i >= 0 && i < end {
 					dst[i] = x * scale

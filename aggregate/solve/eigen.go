@@ -3,6 +3,8 @@ package solve
 import (
 	"math"
 	"sort"
+
+	"tributary/internal/portable"
 )
 
 // epsilon is the distance from 1 to the next float64.
@@ -58,7 +60,7 @@ func rotateAll(a, v Matrix) (rotated bool) {
 // of v with them.
 func rotate(a, v Matrix, p, q int) {
 	theta := (a[q][q] - a[p][p]) / (2 * a[p][q])
-	t := 1 / (math.Abs(theta) + math.Hypot(theta, 1))
+	t := 1 / (math.Abs(theta) + portable.Hypot(theta, 1))
 	if theta < 0 {
 		t = -t
 	}
