@@ -96,6 +96,7 @@ const (
 	Restarted Cause = "restarted" // A new process of the server's node sent a heartbeat.
 	Stalled   Cause = "stalled"   // The server is alive, but a backup on it acknowledged nothing.
 	Unfit     Cause = "unfit"     // The server reported for timeouts.failover that its disk or its link fails.
+	Exiting   Cause = "exiting"   // The server announced that its process exits, as after SIGTERM.
 )
 
 // Failure describes why a Failover was decided.

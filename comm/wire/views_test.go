@@ -55,6 +55,7 @@ var viewCases = []struct {
 	{[]Kind{Serving}, ServerAbilities{5}, always(ServerAbilitiesOf), Header{Count: 5}},
 	{[]Kind{Push}, PreviewRequest{Wanted: true}, always(PreviewRequestOf), Header{Seq: 1}},
 	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
+	{[]Kind{Serving}, Notice{6}, always(NoticeOf), Header{Nanos: 6}},
 	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},
 	{[]Kind{News}, RosterDigest{9, 4}, optional(RosterDigestOf), Header{Digest: 9, Nanos: 4}},
 	{[]Kind{News}, SharedBroker{"b", 2}, always(SharedBrokerOf), Header{Broker: "b", Count: 2}},
