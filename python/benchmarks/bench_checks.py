@@ -16,7 +16,7 @@ import torch
 from bench_round import resnet18
 
 import tributary
-from tributary._federated.checks.variables import Variables
+from tributary._checks.federated.variables import Variables
 
 CLIENTS = 10
 IMAGES = torch.ones(81_400, 3, 32, 32)  # 1 GB

@@ -20,7 +20,7 @@ from drifting import CLIENTS, clients, from_the_paper, lightning_loop, plain_loo
 from sites import Regression
 from test_simulate import InFolder
 from test_simulated_clients import warnings as logged
-from tributary._federated.watched_config import WatchedConfig
+from tributary._checks.federated.watched_config import WatchedConfig
 
 HAS_HOOKS = hasattr(importlib.import_module("torch.optim.optimizer"), "register_optimizer_step_pre_hook")
 STRATEGIES = ("SCAFFOLD", "FedDyn", "FedNova")

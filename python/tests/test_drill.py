@@ -18,7 +18,7 @@ from gpus import GPUs
 from test_differential import Run, State, weights
 from test_epochs import Jobs, network, numbered
 from test_run import Launch
-from tributary._loop.takeover import REJOIN
+from tributary._checks.training.takeover import REJOIN
 
 HAS_FRAMEWORKS = all(importlib.util.find_spec(m) for m in ("transformers", "pytorch_lightning"))
 

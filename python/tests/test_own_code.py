@@ -11,7 +11,8 @@ from torch import optim
 import tributary
 from own_optimizers import Layers, Lookahead, train
 from test_external import HAS_HOOKS, WithJobs, nothing
-from tributary._wrap.own_code import OwnCode
+from tributary._checks.optimizers.own_code import OwnCode
+from tributary._wrap.torch_rules import translated_class
 
 
 def disguised(function):
@@ -32,7 +33,7 @@ def adamw(cls=optim.AdamW):
 
 class Finds(unittest.TestCase):
     def found(self, optimizer):
-        return OwnCode([optimizer]).find(adamw())
+        return OwnCode([optimizer], [translated_class(optimizer)]).find(adamw())
 
     def test_nothing_in_plain_optimizers(self):
         class Named(optim.AdamW):
@@ -68,7 +69,7 @@ class Finds(unittest.TestCase):
     @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
     def test_hooks(self):
         optimizer, result = adamw(), adamw()
-        own_code = OwnCode([optimizer])
+        own_code = OwnCode([optimizer], [translated_class(optimizer)])
         of_torch = optim.Optimizer.__init__.__globals__
         for register, text in [
             (optimizer.register_step_pre_hook, "hook hook of AdamW is not run"),

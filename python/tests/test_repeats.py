@@ -13,7 +13,7 @@ import torch
 
 import tributary
 from test_external import WithJobs
-from tributary._loop.batch_checksum import checksum_of
+from tributary._checks.checksums import checksum_of
 
 DATA = torch.arange(64.0)[:, None]
 

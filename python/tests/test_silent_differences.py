@@ -20,7 +20,7 @@ from test_bulk import hooks
 from test_clients import in_thread
 from test_simulate import InFolder
 from test_simulated_clients import warnings as logged
-from tributary._federated.checks import examiner, variables
+from tributary._checks.federated import examiner, variables
 
 JOB = {"clients": 3, "rounds": 3}
 RING = {"rule": "atc", "nodes": 3, "rounds": 3}

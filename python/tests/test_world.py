@@ -21,8 +21,8 @@ from cluster import long
 from test_epochs import Jobs, flat, network, numbered, warnings
 from tributary._base import script_files
 from tributary._launch import lengths
-from tributary._loop.world_check import listed
-from tributary._loop.world_lines import WorldLines
+from tributary._checks.world.script import listed
+from tributary._checks.world.lines import WorldLines
 
 SCRIPT = """import torch, torch.distributed as dist, tributary
 from torch.optim import lr_scheduler as lr

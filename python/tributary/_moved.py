@@ -11,7 +11,7 @@ MOVED = {
     "arguments": "_base.arguments",
     "barrier": "_launch.barrier",
     "callsite": "_loop.callsite",
-    "changes": "_loop.changes",
+    "changes": "_checks.training.changes",
     "client_arrays": "_federated.client_arrays",
     "client_calls": "_federated.client_calls",
     "closures": "_loop.closures",
@@ -62,7 +62,7 @@ MOVED = {
 }
 # The present module of each name that has left one of these modules.
 SPLIT_OFF = {
-    "changes": {"SAMPLES": "_loop.samples", "stored_tensors": "_loop.store"},
+    "changes": {"SAMPLES": "_checks.samples", "stored_tensors": "_loop.store"},
     "closures": {"split_players": "_loop.description"},
     "wrapping": {"MOST_GROUPS": "_wrap.groups"},
 }

@@ -4,7 +4,7 @@ import torch
 
 from ._base.arguments import plain, whole_number
 from ._launch.jobs import register
-from ._loop.drill import refuse_drill
+from ._checks.training.drill import refuse_drill
 from ._loop.inner import InnerOptimizers, optimizers_of
 from ._loop.sharded import before_step, sharded_site
 from ._loop.tensors import Round

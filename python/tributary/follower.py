@@ -10,7 +10,7 @@ import numpy as np
 import torch
 
 from ._launch.exporting import export
-from ._loop.changes import followed
+from ._checks.training.changes import followed
 from ._loop.sharded import fill, refuse_sharded, sharded_site
 from ._loop.store import OUTSIDE
 from ._tables.exported import StoredRows, map_tensors, table_names

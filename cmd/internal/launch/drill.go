@@ -16,7 +16,8 @@ import (
 )
 
 // drill is the launcher's side of --drill. The scripts kill themselves and compare their gradients, and report through
-// files in a folder, which python/tributary/_loop/drill_folder.py describes. The zero value means no drill.
+// files in a folder, which python/tributary/_checks/training/drill_folder.py describes. The zero value
+// means no drill.
 type drill struct {
 	Steps  []int  `json:"steps"`
 	Folder string `json:"folder"`

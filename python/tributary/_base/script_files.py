@@ -1,6 +1,7 @@
-"""Finds the source of the running script: its loaded modules, without libraries."""
+"""Tells the user's code from that of libraries, and finds its source."""
 
 import contextlib
+import functools
 import inspect
 import os
 import pathlib
@@ -9,6 +10,8 @@ import sys
 import tokenize
 import types
 from typing import Iterator
+
+from .inspection import attributes_of
 
 FRAMEWORKS = (
     "accelerate",
@@ -27,21 +30,56 @@ _INSTALLED = re.compile(r"(.*/(?:site|dist)-packages)/([^/]+)")  # the folder of
 _STANDARD = os.path.dirname(inspect.__file__) + os.sep
 
 
-def sources() -> Iterator[tuple[str, str]]:
-    """Yields the path and text of each of the script's files that can be read.
+class UserCode:
+    """The script and all that it imports, except for Python's own modules, `LIBRARIES` and installed packages.
 
-    Installed packages are left out, except for the one from which this package was called.
+    An installed project is the user's if it has called this package, or defines an object that was passed to it.
+    A copy in another process gives the same answers.
     """
-    caller = _calling_file()
-    own = _installed_with(caller)
-    modules = [module for module in list(sys.modules.values()) if issubclass(type(module), types.ModuleType)]
-    # Any ordinary access to a lazy module would import it.
-    paths = [_file_of(object.__getattribute__(module, "__dict__")) for module in modules]
-    for path in filter(None, dict.fromkeys([caller, *paths])):
+
+    def __init__(self, given: object = None) -> None:
+        self._installed = _installed_with(_calling_file())
+        self.add(given)
+
+    def add(self, given: object) -> None:
+        """Includes the project that defines a function, a class, or the class of an object."""
+        while type(given) is functools.partial:
+            given = given.func
+        is_code = issubclass(type(given), (type, types.FunctionType, types.MethodType))
+        module = sys.modules.get(getattr(given if is_code else type(given), "__module__", ""))
+        self._installed |= _installed_with(_file_of(attributes_of(module)))
+
+    def has_module(self, name: object) -> bool:
+        """Reports whether the module of a name is the user's. Code that was sent by value has no loaded module."""
+        if not isinstance(name, str) or is_library(name):
+            return False
+        if name in ("__main__", "__mp_main__") or name not in sys.modules:
+            return True
+        return self.has_file(_file_of(attributes_of(sys.modules[name])))
+
+    def has_file(self, path: str) -> bool:
+        """Reports whether the source file of a module outside of Python and `LIBRARIES` is the user's."""
         installed = _INSTALLED.match(path)
-        if installed is None or installed[2] in own:
-            with contextlib.suppress(OSError, SyntaxError, ValueError), tokenize.open(path) as file:
-                yield path, file.read()
+        return installed[2] in self._installed if installed else bool(path)
+
+
+def is_library(module: str) -> bool:
+    """Reports whether a module is not the user's, even if it calls this package or its objects are passed to it."""
+    return module.partition(".")[0] in LIBRARIES
+
+
+def is_pythons(path: str) -> bool:
+    """Reports whether a file is in the standard library or in a folder of installed packages."""
+    return bool(_INSTALLED.match(path)) or path.startswith(_STANDARD)
+
+
+def sources() -> Iterator[tuple[str, str]]:
+    """Yields the path and text of each of the user's loaded files that can be read."""
+    modules = [module for module in list(sys.modules.values()) if issubclass(type(module), types.ModuleType)]
+    paths = [_file_of(attributes_of(module)) for module in modules]
+    for path in filter(UserCode().has_file, dict.fromkeys([_calling_file(), *paths])):
+        with contextlib.suppress(OSError, SyntaxError, ValueError), tokenize.open(path) as file:
+            yield path, file.read()
 
 
 def shown(path: str) -> str:
@@ -57,7 +95,7 @@ def shown(path: str) -> str:
 def _file_of(names: dict) -> str:
     """Returns the source file of the module with these global names, or "" if it belongs to Python or `LIBRARIES`."""
     path = names.get("__file__")
-    if not isinstance(path, str) or str(names.get("__name__")).partition(".")[0] in LIBRARIES:
+    if not isinstance(path, str) or is_library(str(names.get("__name__"))):
         return ""
     is_standard = path.startswith(_STANDARD) and not _INSTALLED.match(path)
     return "" if is_standard or path.endswith((".so", ".pyc")) else path
@@ -73,15 +111,16 @@ def _calling_file() -> str:
     return ""
 
 
-def _installed_with(path: str) -> set[str]:
+@functools.lru_cache(maxsize=None)
+def _installed_with(path: str) -> frozenset[str]:
     """Returns the top packages of the distribution that has installed a file. A project may have several."""
     installed = _INSTALLED.match(path)
     if installed is None:
-        return set()
+        return frozenset()
     entry = f"\n{shown(path)},"
     for record in pathlib.Path(installed[1]).glob("*.dist-info/RECORD"):
         with contextlib.suppress(OSError, ValueError):
             text = "\n" + record.read_text(encoding="utf-8")
             if entry in text:
-                return set(re.findall(r"\n([^/,\n]+)", text))
-    return {installed[2]}
+                return frozenset(re.findall(r"\n([^/,\n]+)", text))
+    return frozenset([installed[2]])

@@ -11,7 +11,7 @@ from typing import Iterator
 
 import numpy as np
 
-from .._loop.drill_folder import DrillFolder
+from .._checks.training.drill_folder import DrillFolder
 from .client_calls import Calls
 
 log = logging.getLogger("tributary")

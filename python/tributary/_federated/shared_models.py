@@ -1,10 +1,12 @@
 """Looks after the models that outlive their clients, because the script keeps them."""
 
 import weakref
-import zlib
 from typing import Any, Optional, Sequence, Union
 
 import numpy as np
+
+from .._base.inspection import is_torch_client
+from .._checks.checksums import checksum_of_values, checksum_of_whole
 
 SAMPLE = 1 << 12  # A fingerprint covers about this many values of a model.
 
@@ -66,7 +68,7 @@ class HiddenModels:
     needs_second_client = False
 
     def __init__(self, initial: np.ndarray) -> None:
-        self._initial = _fingerprint(initial)
+        self._initial = checksum_of_values(initial, SAMPLE)
         self._last: Optional[int] = None  # what a model of all clients holds now
         self._last_of_first: Optional[int] = None  # what a model of client 0 alone holds now
         self.inherited = self._initial in _left_by_arrays
@@ -76,7 +78,7 @@ class HiddenModels:
 
     def note_call(self, number: int, vector: np.ndarray) -> None:
         """Notes the parameters that a client has trained or evaluated."""
-        self._last = _fingerprint(vector)
+        self._last = checksum_of_values(vector, SAMPLE)
         if number == 0:
             self._last_of_first = self._last
 
@@ -116,11 +118,6 @@ class WideTensors:
             tensors[index].detach().copy_(value)
 
 
-def is_torch_client(client: object) -> bool:
-    """Reports whether the client is a `TorchClient`, without importing torch."""
-    return hasattr(client, "_frozen_digests")
-
-
 def _module(client: Any) -> Any:
     from ..model import unwrap
 
@@ -128,11 +125,4 @@ def _module(client: Any) -> Any:
 
 
 def _checksums(module: Any) -> tuple:
-    from .frozen import checksums
-
-    trained = {name: p for name, p in module.named_parameters() if p.requires_grad and not p.is_meta}
-    return tuple(int(checksum) for _, checksum in checksums(trained).values())
-
-
-def _fingerprint(vector: np.ndarray) -> int:
-    return zlib.crc32(vector[:: len(vector) // SAMPLE | 1].tobytes())
+    return tuple(int(checksum_of_whole(p)) for p in module.parameters() if p.requires_grad and not p.is_meta)

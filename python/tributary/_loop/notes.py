@@ -2,10 +2,9 @@
 
 from typing import Callable, Iterable, Optional
 
-from ..ranks import EVERY, Common, load
+from ..ranks import Common, load
 from ..session import Session
 from .member import Member
-from .untrained import SEED_ADVICE
 
 
 class Notes:
@@ -81,19 +80,6 @@ class Notes:
         """Returns the state that the due rank's push carries."""
         rank = self._due.rank
         return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, self._of.get(rank))
-
-    def compare_workers(self) -> None:
-        """Warns now and then if this worker has other data, frozen layers or processes than the one with rank 0."""
-        if 0 in self._due.ranks or self._due.step % EVERY != 1 or self._due.replays:
-            return
-        difference = self._member.ask(lambda session: self.common.differs(session, self._due.step))
-        if difference:
-            self._member.warn(
-                "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere%s",
-                self._member.job,
-                difference,
-                f", and {SEED_ADVICE}" if any(what in difference for what in self.untrained) else "",
-            )
 
 
 def _read(session: Session, rank: int, step: int) -> Optional[dict]:

@@ -14,6 +14,7 @@ import threading
 import weakref
 from typing import TYPE_CHECKING
 
+from .._base.once import WarnOnce
 from ..errors import Done, TributaryError
 from .ending import pass_ranks
 
@@ -38,7 +39,7 @@ class Siblings(threading.local):
         # The optimizers that were running while another one was stepped.
         self._shared: weakref.WeakSet = weakref.WeakSet()
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
-        self._warned = False
+        self._once = WarnOnce()
         self._recalled: weakref.WeakSet = weakref.WeakSet()  # the optimizers whose notes have been read
 
     def _open(self) -> list[Loop]:
@@ -56,7 +57,7 @@ class Siblings(threading.local):
         self._pair = ()
         if not earlier:
             self._slips = int(loop.due.step > 0)
-            self._warned = False
+            self._once = WarnOnce()
         for other in earlier:
             other.member.worker.while_waiting = _Watch(self, other)
         self.note()
@@ -108,9 +109,8 @@ class Siblings(threading.local):
             self._warn()
 
     def _warn(self) -> None:
-        if self._pair and not self._warned:
-            self._warned = True
-            log.warning(
+        if self._pair:
+            self._once(
                 "jobs %r and %r share a loop. After a restart, or with several ranks in a process, "
                 "a gradient of one may see the other's weights a step early or late. %s",
                 *self._pair,

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Iterable, Iterator, Optional
 import numpy as np
 import torch
 
+from .._base.once import WarnOnce
 from .._launch.job_queries import connection_of, describe
 from ..errors import Invalid, JobDiffers, TributaryError
 from ..worker import Worker, flags
@@ -88,7 +89,7 @@ class Tables:
                 )
         self.anchors = [m.anchor for m in self.modules.values()]
         self._reader: Optional[JobReader] = None
-        self._warned: set[tuple[str, str]] = set()
+        self._once = WarnOnce()
         self._scratch: Optional[weakref.finalize] = None  # removes the temporary files of initial rows
 
     def initial_rows(self) -> dict:
@@ -224,9 +225,7 @@ class Tables:
                 )
 
     def _warn(self, name: str, text: str, *args: object) -> None:
-        if (name, text) not in self._warned:
-            self._warned.add((name, text))
-            log.warning("table %r " + text, name, *args)
+        self._once.about(f"{name} {text}", "table %r " + text, name, *args)
 
 
 def modules_for(model: torch.nn.Module, job: str, there: dict[str, int]) -> dict[str, Table]:

@@ -109,11 +109,11 @@ class Ranked(Form):
         while True:
             rank = self._outer.unit[0]
             step = first + self.step
-            if self._loop.recipe.is_due:
-                self._loop.recipe.note_data(data.describe(first, self._every))
+            if self._loop.checks.recipe.is_due:
+                self._loop.checks.recipe.note_data(data.describe(first, self._every))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
-                self._loop.note_batch(batch, "sampler")
+                self._loop.checks.batch(batch, "sampler")
                 self._outer.seed_unit(seed)
                 yield batch
 

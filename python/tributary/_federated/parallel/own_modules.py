@@ -12,7 +12,8 @@ from typing import Any, Iterator, Optional
 
 import cloudpickle
 
-from ..checks.own_code import file_of, is_pythons, words_in
+from ..._base.inspection import file_of, words_in
+from ..._base.script_files import is_pythons
 
 EXTENSIONS = tuple(importlib.machinery.EXTENSION_SUFFIXES)
 

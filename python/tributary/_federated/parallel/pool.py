@@ -6,7 +6,7 @@ import logging
 from multiprocessing.connection import wait
 from typing import Any, Iterator, Union
 
-from ..checks.hook_watch import HookWatch
+from ..._checks.federated.hook_watch import HookWatch
 from ..client_calls import Calls
 from ..lanes import Lane
 from ..population import Population

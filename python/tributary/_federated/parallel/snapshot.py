@@ -18,8 +18,8 @@ from typing import Any, BinaryIO, Iterator, Optional
 import cloudpickle
 import numpy as np
 
+from ..._base.inspection import words_in
 from ...errors import Invalid
-from ..checks.own_code import words_in
 from .buffers import Buffers, is_storage
 from .own_modules import OwnModules, words_of_module
 from .settings import Settings

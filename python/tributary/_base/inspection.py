@@ -1,0 +1,38 @@
+"""Looks into objects and code without running or importing anything."""
+
+import dis
+import functools
+import types
+from typing import Any
+
+
+def words_in(code: types.CodeType) -> set[str]:
+    """Returns the names that code uses, with the dotted names of imports split."""
+    words = {word for name in code.co_names for word in name.split(".")}
+    return words.union(*(words_in(inner) for inner in code.co_consts if isinstance(inner, types.CodeType)))
+
+
+@functools.lru_cache(maxsize=4096)
+def operands_in(code: types.CodeType, operation: str) -> frozenset[str]:
+    """Returns the names on which code performs an operation, such as LOAD_GLOBAL."""
+    names = frozenset(x.argval for x in dis.get_instructions(code) if x.opname == operation)
+    return names.union(*(operands_in(x, operation) for x in code.co_consts if isinstance(x, types.CodeType)))
+
+
+def attributes_of(x: Any) -> dict:
+    """Returns an object's `__dict__`, without calling its `__getattr__`, which would import a lazy module."""
+    try:
+        return object.__getattribute__(x, "__dict__")
+    except AttributeError:
+        return {}
+
+
+def file_of(module: Any) -> str:
+    """Returns the path of a module's file, or "" if it has none."""
+    file = attributes_of(module).get("__file__")
+    return file if isinstance(file, str) else ""
+
+
+def is_torch_client(client: object) -> bool:
+    """Reports whether the client is a `TorchClient`, without importing torch."""
+    return hasattr(client, "_frozen_digests")

@@ -1,0 +1,5 @@
+"""Observes the user's code, and warns of what a job or a restart would not honour.
+
+Checks compare values by `samples` where rounding must not count, and otherwise by `checksums`. `_base/script_files.py`
+says which code is the user's, and `_base/once.py` keeps a warning from being repeated.
+"""

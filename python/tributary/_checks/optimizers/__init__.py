@@ -1,0 +1,1 @@
+"""The checks of the optimizers that a script passes to `wrap`."""

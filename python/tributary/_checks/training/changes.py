@@ -1,0 +1,230 @@
+"""Notices what a training loop does to the model's tensors outside of the optimizer."""
+
+import gc
+import weakref
+from typing import Optional
+
+import torch
+
+from ..._loop.member import Member
+from ..._loop.tensors import ModelTensors
+from ...errors import TributaryError
+from ...model import is_sharded
+from ..samples import Samples, can_sample, differs, near, sample
+from .check import Check
+
+# A process watches copies of the model between these two of its steps.
+COPIES_FROM = 8
+COPIES_UNTIL = 256
+
+STORE = "to keep it in the job, pass its module as store="
+WRAPPER = "if a wrapper of the optimizer does that, such as Lookahead, pass the wrapper to wrap()"
+
+# The models that followers update, and fill again after a restart.
+followed: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()
+# The tensors of all optimizers of this process.
+_in_jobs: "weakref.WeakSet[ModelTensors]" = weakref.WeakSet()
+
+
+def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
+    """Returns the lower and upper bound if a parameter has the job's values after a clamp.
+
+    A bound that changed nothing is empty.
+    """
+    p = p.detach()
+    x = x.to(p.device, p.dtype)
+    least = p.min()
+    most = p.max()
+    if not torch.equal(p, x.clamp(least, most)):
+        return None
+    if p.numel() == 1:  # any change of it looks like a clamp
+        return ["", ""]
+    return [f"{float(least):g}" if least > x.min() else "", f"{float(most):g}" if most < x.max() else ""]
+
+
+def _box(tensors: ModelTensors) -> Optional[str]:
+    """Returns the value of `project` if the parameters are the job's values after a clamp."""
+    low = "LOW"
+    high = "HIGH"
+    for bounds in sum(tensors.compare(_bounds), []):
+        if bounds is None:
+            return None
+        low = bounds[0] or low
+        high = bounds[1] or high
+    return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
+
+
+class Changes(Check):
+    """Undoes or reports the loop's changes to the model that the job cannot follow.
+
+    In a group, each process checks its own shards.
+    """
+
+    def __init__(self, member: Member, tensors: ModelTensors) -> None:
+        self._member = member
+        self._site = member.site
+        self._due = member.due
+        self._tensors = tensors
+        self._renormalizes = any(getattr(m, "max_norm", None) is not None for m in tensors.model.modules())
+        self._copies: list[tuple[weakref.ref, torch.Tensor]] = []  # a parameter of each copy, with a sample of it
+        self._checks = 0
+        _in_jobs.add(tensors)
+
+    def beginning(self, late: bool) -> None:
+        # A group checks when its processes are together. DiLoCo has changed the parameters by then.
+        if self._site.size == 1 or not self._member.kind.checks_changes:
+            self._undo_load(late)
+
+    @torch.no_grad()
+    def _undo_load(self, late: bool) -> None:
+        """Notices weights that were loaded into the model after the optimizer was made, and puts the job's back.
+
+        `late` says that the model has run, and may have changed some of them itself.
+        """
+        written = self._tensors.parameters_written()
+        loaded = any(written) and (not late or (all(written) and not self._renormalizes))
+        if not self._site.any(loaded) or all(map(all, self._tensors.compare(near))):
+            return
+        box = _box(self._tensors)
+        if self._due.step == 0 and not self._member.pushed and not (box and late):
+            self._due.begun = None  # A notebook's cell that is run again gets the error again.
+            raise TributaryError(
+                f"job {self._member.job!r} began with the values that the model had when the optimizer was made, "
+                "and they were changed since: load weights first, then make the optimizer, "
+                "with another job name or after tributary.delete(job)"
+            )
+        if not box:
+            self._member.warn(
+                "job %r: the parameters are the servers', "
+                "and what was loaded into the model or changed there since the last step is dropped; %s",
+                self._member.job,
+                WRAPPER,
+            )
+        elif self._due.step or late:
+            self._warn_of_clamp(box)
+        if self._site.size == 1:
+            self._tensors.restore()
+
+    def _warn_of_clamp(self, box: str) -> None:
+        self._tensors.trained_samples = Samples({})
+        if self._member.rule == "external":
+            self._advise_hook("the loop clamps the parameters")
+            return
+        self._member.warn(
+            "job %r: the loop clamps the parameters, which does not change them on the servers: "
+            "for that, start a new job "
+            'with settings={"optimizer": {"project": "%s"}}',
+            self._member.job,
+            box,
+        )
+
+    def _advise_hook(self, change: str) -> None:
+        """Warns of a change in a job whose workers run the optimizer. Such a job refuses optimizer.project."""
+        self._member.warn(
+            "job %r: %s, and the next update drops that: "
+            "make the change in a function that you pass to opt.register_step_post_hook; %s",
+            self._member.job,
+            change,
+            WRAPPER,
+        )
+
+    @torch.no_grad()
+    def sending(self) -> None:
+        """Warns of changes that the push does not carry."""
+        if self._site.size > 1 and self._member.kind.checks_changes:
+            self._undo_load(late=True)
+        self._tensors.find_buffers()
+        self._checks += 1
+        if self._tensors.trained_samples.tensors:
+            self._check_trained()
+        if self._tensors.local_samples.tensors:
+            self._check_local()
+        if COPIES_FROM <= self._checks <= COPIES_UNTIL and self._member.kind.checks_changes:
+            self._check_copies()
+
+    def _check_trained(self) -> None:
+        changed = self._tensors.trained_samples.changed(exact=False)
+        thorough = self._checks > 1 and not self._checks & (self._checks - 1)  # samples can miss a change of few values
+        if not thorough and not self._site.any(bool(changed)):
+            return
+        found = self._tensors.compare(lambda p, x: can_sample(p) and differs(p, x, exact=False))
+        changed = [name for name, results in zip(self._tensors.named_parameters, found) if any(results)]
+        box = changed and _box(self._tensors)
+        if box:
+            self._warn_of_clamp(box)
+        elif changed and self._member.rule == "external":
+            self._tensors.trained_samples = Samples({})
+            self._advise_hook(f"the loop or the model writes to the parameter {changed[0]}")
+        elif changed:
+            self._tensors.trained_samples = Samples({})
+            self._member.warn(
+                "job %r: the loop or the model writes to the parameter %s, "
+                "and the next update from the servers drops that: compute the changed weight in forward(), "
+                "as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project; %s",
+                self._member.job,
+                changed[0],
+                WRAPPER,
+            )
+
+    def _check_local(self) -> None:
+        samples = self._tensors.local_samples
+        changed = samples.changed(exact=True)
+        if not changed:
+            return
+        elsewhere = _trained_in_jobs()
+        name = next((n for n in changed if id(samples.tensors[n]) not in elsewhere), None)
+        watched = {} if name else {n: t for n, t in samples.tensors.items() if id(t) not in elsewhere}
+        self._tensors.local_samples = Samples(watched)
+        if name and self._tensors.is_buffer(name):
+            self._tensors.warn_of_buffer(name)
+        elif name:
+            self._member.warn(
+                "job %r: the loop changes %s, which the job does not train, so a restart resets it: %s",
+                self._member.job,
+                self._member.in_words(name),
+                STORE,
+            )
+
+    def _check_copies(self) -> None:
+        """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
+        if self._checks == COPIES_FROM:
+            self._copies = [(weakref.ref(p), sample(p).clone()) for p in self._find_copies()]
+        if self._copies:
+            # Another thread may train such a model, and torch crashes if one thread reads grad while another clears it.
+            trained = _trained_in_jobs()
+            self._copies = [(ref, before) for ref, before in self._copies if id(ref()) not in trained]
+        for ref, before in self._copies:
+            p = ref()
+            if p is not None and p.grad is None and differs(sample(p), before, exact=True):
+                self._copies = [copy for copy in self._copies if copy[0] is not ref]
+                is_followed = any(p is q for model in followed for q in model.parameters())
+                is_stored = any(p is t for t in self._tensors.buffers)
+                if not is_followed and not is_stored:
+                    self._member.warn(
+                        "job %r: the loop changes a copy of the model, such as a moving average, "
+                        "and a restart resets it: to keep it in the job, pass store=copy",
+                        self._member.job,
+                    )
+
+    def _find_copies(self) -> list[torch.Tensor]:
+        """Returns the copies of two trained parameters in each other module that has the model's class and shapes."""
+        model = self._tensors.model
+        trained = {id(p) for p in self._tensors.parameters}
+        indexes = [i for i, p in enumerate(model.parameters()) if id(p) in trained]
+        ends = indexes[:1] + indexes[-1:]  # One of them may get no gradient, or only in a few rows.
+        shapes = [p.shape for p in model.parameters()]
+        known = {id(m) for m in model.modules()}
+        cls = type(model)
+        kinds: list[type] = [cls]
+        if self._site.sharded:  # fully_shard makes a new subclass for each module.
+            kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__]
+        twins = [m for m in gc.get_referrers(*kinds) if type(m) in kinds and id(m) not in known]
+        parameters = [list(m.parameters()) for m in twins if "_modules" in vars(m)]
+        watched = [own[i] for own in parameters if [p.shape for p in own] == shapes for i in ends]
+        # The gathered parameters of a sharded module come and go, so they cannot be watched.
+        return [p for p in watched if can_sample(p) and is_sharded(p) == self._site.sharded]
+
+
+def _trained_in_jobs() -> set[int]:
+    """Returns the ids of the parameters that any job of this process trains."""
+    return {id(p) for tensors in _in_jobs for p in tensors.parameters}

@@ -1,0 +1,64 @@
+"""The events of a training loop that a check can observe."""
+
+from typing import NamedTuple, Optional, Sequence, SupportsFloat
+
+import torch
+
+from ..._loop.due import Assignment
+
+
+class Push(NamedTuple):
+    """What step() is about to push beside the gradients."""
+
+    loss: Optional[SupportsFloat]
+    examples: float
+    null: bool  # whether the step goes on without a gradient of this rank
+
+
+class Check:
+    """A check overrides the events that it needs. They are listed in the order in which a unit has them.
+
+    The processes of a group reach `assigned`, `pulled`, `before_push` and `sending` together, so these may communicate.
+    """
+
+    def assigned(self, work: Assignment) -> None:
+        """An assignment has arrived, and the model does not have its values yet."""
+
+    def installed(self, version: int) -> None:
+        """The model has got a version of the job's values."""
+
+    def pulled(self) -> None:
+        """The assignment is due, or the job has ended."""
+
+    def placed(self, devices: set[torch.device]) -> None:
+        """The process's first unit has found the model on these devices."""
+
+    def beginning(self, late: bool) -> None:
+        """A unit begins, and the model is as the loop has left it. `late` says that its gradients exist already."""
+
+    def began(self) -> None:
+        """The model and `store=` are ready for the forward pass. Late units and DiLoCo's rounds lack this event."""
+
+    def batch(self, batch: object, source: str) -> None:
+        """The loop is about to get a batch. `source` names its loader in all processes."""
+
+    def seeded(self) -> None:
+        """The global generators have got the unit's seed."""
+
+    def computed(self, follows: bool) -> None:
+        """step() has the gradients, and has not unscaled them yet. `follows` is `Loop.follows`."""
+
+    def before_push(self, push: Push) -> None:
+        """The unit is complete."""
+
+    def sending(self) -> None:
+        """The unit is about to leave, since no process of the group has stopped the job."""
+
+    def written(self, unused: Sequence[int]) -> None:
+        """The worker has gradients for all tensors except those with the indexes `unused`."""
+
+    def left(self, loads: bool, closing: bool) -> None:
+        """The script leaves a job that goes on. `loads` is `Loop.loads`, and `closing` says that it calls close()."""
+
+    def close(self) -> None:
+        """The check has to remove its hooks."""

@@ -1,0 +1,118 @@
+"""Warns of a loop that changes gradients between backward() and step(), where DDP would change their mean."""
+
+import contextlib
+import functools
+import math
+import weakref
+from typing import Callable, NamedTuple, Optional
+
+import torch
+
+from ..._loop.member import Member
+from ..._loop.scaling import calling_scaler, writes_of_unscaling
+from ..._loop.unused import register_hook
+from ...model import Named, is_sharded, local, real
+from .check import Check
+
+UNITS = 8  # A process checks this many of its first units.
+
+
+class _Stamp(NamedTuple):
+    """Identifies a gradient and the writes to it that torch has counted."""
+
+    identity: int
+    version: int
+
+
+class GradientCheck(Check):
+    """Compares the gradients in step() with those at the end of the last backward pass.
+
+    Versions show a clip that has had no effect yet. Norms show writes through `.data`, which torch does not count.
+    """
+
+    def __init__(self, member: Member, parameters: Named) -> None:
+        self._member = member
+        self._parameters = parameters if member.ranks > 1 and member.kind.runs_backward else {}
+        self._units = 0
+        self._reached: dict[str, Optional[_Stamp]] = {}  # the gradients as the running backward pass found them
+        self._left: dict[str, tuple[Optional[_Stamp], torch.Tensor]] = {}  # stamps and norms after the last pass
+        self._hooks = [
+            register_hook(p, functools.partial(_hook, weakref.ref(self), name)) for name, p in self._parameters.items()
+        ]
+
+    def reached(self, name: str) -> None:
+        """Takes note that a backward pass has reached a parameter."""
+        if not self._reached:  # Queueing twice puts the call after those in which DDP and FSDP finish the gradients.
+            _after_backward(lambda: _after_backward(self._remember))
+        p = self._parameters[name]
+        self._reached.setdefault(name, None if is_sharded(p) else _stamp(p.grad))
+
+    def _remember(self) -> None:
+        # torch.autograd.grad() calls the hooks too, but leaves no gradients.
+        written = [name for name, before in self._reached.items() if _stamp(self._parameters[name].grad) != before]
+        self._reached.clear()
+        for name in dict.fromkeys([*self._left, *written] if written else []):
+            grad = self._parameters[name].grad
+            if grad is not None:
+                self._left[name] = _stamp(grad), _norm(grad)
+
+    def computed(self, follows: bool) -> None:
+        if not self._hooks:
+            return
+        changed = self._find_changed()
+        self._units += 1
+        self._reached.clear()
+        self._left.clear()
+        if changed or self._units == UNITS:
+            self.close()
+        if changed:
+            self._member.warn(
+                "job %r: the loop changes the gradient of %s after backward(), which acts on each rank's gradient and "
+                "not on their mean as under DDP: to clip the mean, pass clip= in place of clip_grad_norm_; if a "
+                "wrapper of the optimizer does that, such as LARC, pass the wrapper to wrap()",
+                self._member.job,
+                changed,
+            )
+
+    def _find_changed(self) -> Optional[str]:
+        grads = {name: grad for name in self._left if (grad := self._parameters[name].grad) is not None}
+        if not grads:
+            return None
+        device = next(iter(grads.values())).device
+        scaler = calling_scaler()
+        scale = scaler.get_scale() if scaler else 1.0
+        writes = writes_of_unscaling(device) if scaler else 0
+        pairs = [torch.stack([self._left[name][1], _norm(grad)]).to(device) for name, grad in grads.items()]
+        for (name, grad), (before, now) in zip(grads.items(), torch.stack(pairs).tolist()):
+            if self._left[name][0] not in (_stamp(grad), _stamp(grad, earlier=writes)):
+                return name
+            same = any(math.isclose(now, before / factor, rel_tol=1e-4, abs_tol=1e-15) for factor in (1, scale))
+            if math.isfinite(before) and not same:
+                return name
+        return None
+
+    def close(self) -> None:
+        """Removes the hooks, which ends the checks."""
+        while self._hooks:
+            self._hooks.pop().remove()
+
+
+def _stamp(grad: Optional[torch.Tensor], earlier: int = 0) -> Optional[_Stamp]:
+    """Returns the stamp that a gradient had a number of writes ago."""
+    return None if grad is None else _Stamp(id(grad), grad._version - earlier)
+
+
+def _norm(grad: torch.Tensor) -> torch.Tensor:
+    grad = grad.detach()
+    return real(grad.coalesce().values() if grad.is_sparse else local(grad)).float().norm()
+
+
+def _after_backward(callback: Callable[[], None]) -> None:
+    with contextlib.suppress(RuntimeError):  # FSDP can call hooks outside of a backward pass.
+        torch.autograd.Variable._execution_engine.queue_callback(callback)
+
+
+def _hook(check: "weakref.ref[GradientCheck]", name: str, grad: torch.Tensor) -> None:
+    alive = check()
+    if alive is not None:
+        alive.reached(name)

@@ -1,0 +1,100 @@
+"""Warns of things that a loop does which work with a torch optimizer, but not in a job."""
+
+import sys
+
+import torch
+
+from ..._loop.description import JobDescription
+from ..._loop.member import Member
+from ..._loop.rates import Rates
+from ..._loop.tensors import ModelTensors
+from ...seeds import Draws, generators
+from .check import Check
+
+
+class Habits(Check):
+    """Looks at the loop in each step(), and when the script leaves it."""
+
+    def __init__(self, member: Member, tensors: ModelTensors, rates: Rates) -> None:
+        self._member = member
+        self._tensors = tensors
+        self._rates = rates
+
+    def computed(self, follows: bool) -> None:
+        warn = self._member.warn
+        job = self._member.job
+        if self._tensors.evaluated and not self._tensors.match_work():
+            warn(
+                "job %r: step() after opt.eval() pushes a gradient at the evaluated weights, "
+                "not at the trained ones: call opt.train() before the forward pass",
+                job,
+            )
+        thawed = [n for n, p in self._tensors.frozen.items() if p.grad is not None]
+        if thawed:
+            warn(
+                "job %r: %s was frozen when the job was joined, and is not trained: "
+                "make another job for what comes after",
+                job,
+                thawed[0],
+            )
+        if not follows:
+            warn(
+                "job %r: this loop follows neither opt.loader nor opt.unit: "
+                "make the job with recompute=False, or who takes over its ranks computes other gradients",
+                job,
+            )
+        if self._rates.overwritten():
+            warn(
+                "job %r: the learning rate is the servers'; a scheduler of torch changes nothing: "
+                "make the job with Optimizer(…, schedule=lambda optimizer: …), which returns it",
+                job,
+            )
+
+    def left(self, loads: bool, closing: bool) -> None:
+        member = self._member
+        failed = sys.exc_info()[0] is not None or hasattr(sys, "last_type")
+        if not member.pushed or failed:
+            return
+        if not loads:
+            member.warn(
+                "job %r has made %d of %d steps, and this loop ends: start the script again to go on; "
+                "a loop lasts as long as the job with: while not opt.ended",
+                member.job,
+                member.due.step,
+                member.steps,
+            )
+        elif not closing and member.kind.checks_changes:
+            member.warn(
+                "job %r: this process left the loop at step %d of %d, and other processes or the next run train on: "
+                "to end the job early, call opt.stop() before break",
+                member.job,
+                member.due.step,
+                member.steps,
+            )
+
+
+class UnseededUnits(Check):
+    """Warns of a unit that draws random numbers without a seed of its own."""
+
+    def __init__(self, member: Member, description: JobDescription, tensors: ModelTensors) -> None:
+        self._member = member
+        self.draws = Draws(generators(p.device for p in (*tensors.parameters, *description.tables.anchors))[-1])
+        if not description.recomputes:
+            self.draws.seeded()
+
+    def placed(self, devices: set[torch.device]) -> None:
+        self.draws.watch(generators(devices)[-1])
+
+    def beginning(self, late: bool) -> None:
+        self.draws.begin()
+
+    def seeded(self) -> None:
+        self.draws.seeded()
+
+    def computed(self, follows: bool) -> None:
+        if self.draws.unseeded():
+            self._member.warn(
+                "job %r: this loop draws random numbers that depend on the process: "
+                "call opt.seed_unit() first, or who takes over its ranks computes other gradients",
+                self._member.job,
+            )

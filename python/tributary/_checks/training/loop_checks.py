@@ -1,0 +1,67 @@
+"""Lists the checks of a training loop, and passes each event on to them."""
+
+from typing import Callable
+
+from ..._loop.description import JobDescription
+from ..._loop.member import Member
+from ..._loop.notes import Notes
+from ..._loop.rates import Rates
+from ..._loop.tensors import ModelTensors
+from .backward_steps import BackwardSteps
+from .changes import Changes
+from .check import Check
+from .drill import Drill
+from .gradient_check import GradientCheck
+from .habits import Habits, UnseededUnits
+from .late import LateGradients
+from .mixing import Mixing
+from .outsiders import Outsiders
+from .overflows import Overflows
+from .recipe import Recipe
+from .repeats import RepeatCheck
+from .workers import EarlierStart, OtherWorkers, SharedGPU
+
+EVENTS = [name for name in vars(Check) if not name.startswith("_")]
+
+
+class LoopChecks(Check):
+    """All checks of one loop. Those that loaders and the adapters of frameworks also talk to are attributes."""
+
+    def __init__(
+        self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes, rates: Rates
+    ) -> None:
+        self.backward_steps = BackwardSteps(member, tensors)
+        self.unseeded = UnseededUnits(member, description, tensors)
+        self.gradients = GradientCheck(member, tensors.named_parameters)
+        self.drill = Drill(member, description, tensors, rates)
+        self.recipe = Recipe(member, description, rates)
+        self._checks = [
+            EarlierStart(member, description, tensors),
+            SharedGPU(member),
+            self.backward_steps,
+            Habits(member, tensors, rates),
+            self.unseeded,
+            self.gradients,
+            Overflows(member),
+            self.drill,
+            RepeatCheck(member, description, notes.untrained, self.drill.steps),
+            Changes(member, tensors),
+            OtherWorkers(member, notes),
+            Mixing(member, tensors, description.options["settings"]),
+            Outsiders(member, tensors.all),
+            LateGradients(member, description, tensors.all),
+            self.recipe,
+        ]
+        for event in EVENTS:
+            setattr(self, event, _to_all(self._checks, event))
+
+
+def _to_all(checks: list[Check], event: str) -> Callable[..., None]:
+    """Returns a function that calls the checks which override an event, in their order."""
+    methods = [getattr(check, event) for check in checks if getattr(type(check), event) is not getattr(Check, event)]
+
+    def call(*arguments: object) -> None:
+        for method in methods:
+            method(*arguments)
+
+    return call

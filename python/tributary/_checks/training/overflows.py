@@ -1,0 +1,45 @@
+"""Notices a rank that adds nothing to the job because all its gradients overflow."""
+
+import os
+import socket
+
+from ..._base import launchers
+from ..._loop.member import Member
+from ..._loop.scaling import calling_scaler
+from .check import Check, Push
+
+MOST_DROPPED = 50  # gradients in a row; client/dropped.go has the same limit for `on_bad: null`
+
+
+class Overflows(Check):
+    """Warns once of each rank whose gradients a scaler keeps dropping."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._in_a_row: dict[int, int] = {}  # by rank
+        self._was_finite = False
+
+    def before_push(self, push: Push) -> None:
+        """Counts the gradient of the rank that is due."""
+        if push.examples == 0:
+            return
+        rank = self._member.due.rank
+        count = self._in_a_row[rank] = self._in_a_row.get(rank, 0) + 1 if push.null else 0
+        self._was_finite |= not push.null
+        if count < MOST_DROPPED or self._member.session is None or self._seeks_first_scale():
+            return
+        self._member.warn.about(
+            f"overflows of rank {rank}",
+            "job %r: the last %d gradients of rank %d in process %d (pid %d on %s) were not finite, so the job trains "
+            "without that rank: check its device and data, or the learning rate if all ranks say so",
+            self._member.job,
+            count,
+            rank,
+            launchers.local_index() or 0,
+            os.getpid(),
+            socket.gethostname(),
+        )
+
+    def _seeks_first_scale(self) -> bool:
+        scaler = None if self._was_finite else calling_scaler()
+        return scaler is not None and scaler.get_scale() > 1
