@@ -159,7 +159,7 @@ func TestDeps(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range strings.Fields(string(out)) {
-		ours := strings.HasPrefix(p, "tributary/") && !slices.Contains([]string{"tributary/aggregate", "tributary/aggregate/solve", "tributary/optim", "tributary/layout", "tributary/internal/mistake", "tributary/internal/rng", "tributary/internal/vec", "tributary/role"}, p)
+		ours := strings.HasPrefix(p, "tributary/") && !slices.Contains([]string{"tributary/aggregate", "tributary/aggregate/solve", "tributary/optim", "tributary/layout", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "tributary/role"}, p)
 		if ours || p == "net" || p == "log/slog" || strings.Contains(strings.Split(p, "/")[0], ".") && p != "golang.org/x/sys/cpu" {
 			t.Errorf("aggregate depends on %s", p)
 		}

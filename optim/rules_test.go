@@ -525,7 +525,7 @@ func TestDeps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := []string{"tributary/optim", "tributary/layout", "tributary/role", "tributary/internal/mistake", "tributary/internal/rng", "tributary/internal/vec", "golang.org/x/sys/cpu"}
+	allowed := []string{"tributary/optim", "tributary/layout", "tributary/role", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "golang.org/x/sys/cpu"}
 	for _, p := range strings.Fields(string(out)) {
 		notStd := strings.HasPrefix(p, "tributary/") || strings.Contains(strings.Split(p, "/")[0], ".")
 		if notStd && !slices.Contains(allowed, p) || p == "net" || p == "os/exec" || p == "log/slog" {

@@ -472,7 +472,7 @@ func TestDeps(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range strings.Fields(string(out)) {
-		if strings.HasPrefix(p, "tributary/") && p != "tributary/aggregate/solve" || p == "net" || strings.Contains(strings.Split(p, "/")[0], ".") {
+		if strings.HasPrefix(p, "tributary/") && p != "tributary/aggregate/solve" && p != "tributary/internal/portable" || p == "net" || strings.Contains(strings.Split(p, "/")[0], ".") {
 			t.Errorf("solve depends on %s", p)
 		}
 	}
