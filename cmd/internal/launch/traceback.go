@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +12,12 @@ import (
 )
 
 const tracebackHeader = "Traceback (most recent call last):"
+
+// rankLabel is what torch puts before the lines of a traceback in a process group.
+var rankLabel = regexp.MustCompile(`^\[rank\d+\]: ?`)
+
+// unlabeled returns a line as Python has written it.
+func unlabeled(line string) string { return line[len(rankLabel.FindString(line)):] }
 
 // Python marks no end of a traceback, so the launcher holds its lines back for a limited time.
 const (
@@ -32,13 +39,22 @@ type traceback struct {
 // expectsChain reports whether the last lines say that another traceback belongs to this one.
 func (t *traceback) expectsChain() bool {
 	n := len(t.lines)
-	return n >= 2 && strings.TrimSpace(t.lines[n-1]) == "" &&
-		(strings.HasPrefix(t.lines[n-2], "During handling of the above exception") || strings.HasPrefix(t.lines[n-2], "The above exception was"))
+	if n < 2 || strings.TrimSpace(unlabeled(t.lines[n-1])) != "" {
+		return false
+	}
+	link := unlabeled(t.lines[n-2])
+	return strings.HasPrefix(link, "During handling of the above exception") || strings.HasPrefix(link, "The above exception was")
 }
 
 type digest = [sha256.Size]byte
 
-func digestOf(lines []string) digest { return sha256.Sum256([]byte(strings.Join(lines, ""))) }
+func digestOf(lines []string) digest {
+	var text []byte
+	for _, line := range lines {
+		text = append(text, unlabeled(line)...)
+	}
+	return sha256.Sum256(text)
+}
 
 // shownTraceback is what a [console] remembers of a traceback that it has printed.
 type shownTraceback struct {
@@ -83,7 +99,8 @@ type lineWriter struct {
 func (s *lineWriter) add(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isHeader := strings.HasPrefix(line, tracebackHeader)
+	text := unlabeled(line)
+	isHeader := strings.HasPrefix(text, tracebackHeader)
 	if isHeader {
 		s.ignored = strings.HasPrefix(s.previous, "Exception ignored ")
 		if s.held == nil || !s.held.expectsChain() {
@@ -92,11 +109,11 @@ func (s *lineWriter) add(line string) {
 		}
 		s.releaseAfter(holdFrames)
 	}
-	s.previous = line
-	isException := s.inFrames && !isHeader && !strings.HasPrefix(line, " ")
+	s.previous = text
+	isException := s.inFrames && !isHeader && !strings.HasPrefix(text, " ")
 	s.inFrames = isHeader || s.inFrames && !isException
 	if isException && !s.ignored {
-		s.exception = strings.TrimSpace(line)
+		s.exception = strings.TrimSpace(text)
 	}
 	if s.held == nil {
 		s.out.write(s.w, s.prefix+line)

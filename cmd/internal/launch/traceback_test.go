@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -14,6 +15,9 @@ const (
 func TestARepeatedTracebackIsOneLine(t *testing.T) {
 	const same = "KeyError: 1 (same traceback as [0] above)\n"
 	otherFrames := strings.Replace(keyError, "File a", "File c", 1)
+	labeled := func(label string) string {
+		return regexp.MustCompile(`.+`).ReplaceAllString(valueError+chainLink+keyError, label+"$0")
+	}
 	for name, c := range map[string]struct{ first, second, want string }{
 		"equal":              {keyError, "before\n" + keyError, "before\n" + same},
 		"other frames":       {keyError, otherFrames, otherFrames},
@@ -21,6 +25,7 @@ func TestARepeatedTracebackIsOneLine(t *testing.T) {
 		"another cause":      {keyError, valueError + chainLink + keyError, valueError + chainLink + keyError},
 		"a long message":     {keyError + "more\n", keyError + "more\n", same},
 		"other lines after":  {keyError + "more\n", keyError + "other\n", same + "other\n"},
+		"labels of torch":    {labeled("[rank0]: "), labeled("[rank12]: "), "[rank12]: " + same},
 		"two in a row":       {keyError, keyError + valueError + keyError, same + valueError + same},
 		"without exceptions": {tracebackHeader + "\n", tracebackHeader + "\n", tracebackHeader + "\n"},
 	} {
@@ -31,7 +36,7 @@ func TestARepeatedTracebackIsOneLine(t *testing.T) {
 		if strings.ReplaceAll(first.String(), "[0] ", "") != c.first || second.String() != c.want {
 			t.Errorf("%s: got %q and then %q", name, &first, &second)
 		}
-		if strings.Contains(c.second, keyError) && exception != "KeyError: 1" {
+		if strings.Contains(c.second, "KeyError") && exception != "KeyError: 1" {
 			t.Errorf("%s: got the exception %q", name, exception)
 		}
 	}
