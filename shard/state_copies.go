@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
+	"tributary/internal/pieces"
 	"tributary/ledger"
 )
 
@@ -15,6 +16,17 @@ import (
 func (s *states) mayFindCopy(m *wire.Message) bool {
 	t := m.Step - 1
 	return wire.CopiesOf(&m.Header).Likely && s.isResultStep(t) && s.closer.Version(0) == t
+}
+
+// earlyHead returns the head of a share whose body has not arrived. That body may wait for all ranks to push, and a worker
+// that doubts its own share reads the head of another rank before it pushes.
+func (s *states) earlyHead(k stateKey) (_ state, ok bool) {
+	x := s.incoming[k]
+	if x == nil || x.state[wire.StateHead] == nil || !s.isResultStep(k.step-1) {
+		return state{}, false
+	}
+	body := &statePart{Value: pieces.Value{Ref: x.offered[wire.StateBody]}} // The reply names its length.
+	return state{wire.StateHead: x.state[wire.StateHead], wire.StateBody: body}, true
 }
 
 // chooseSources begins the transfers of the bodies that have waited for all ranks to push. It also gives up the

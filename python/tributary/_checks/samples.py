@@ -4,17 +4,20 @@ import dataclasses
 import math
 import numbers
 import zlib
-from typing import Mapping, Optional
+from typing import Iterable, Mapping, Optional
 
 import numpy as np
 import torch
 
+from .._loop.devices import to_host
 from ..model import Named, local, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
+OUTLINED = 32  # tensors of an outline
 DEEPEST = 8  # levels of nested containers
 
 Prints = dict[str, list[float]]  # samples in a form for JSON, by the name of a value
+Outline = list[list[float]]  # a few values of each of some tensors, which fit into a message
 
 
 class Samples:
@@ -161,3 +164,19 @@ def differences(these: Prints, those: Prints, floor: float = 0) -> dict[str, flo
 def first_difference(these: Prints, those: Prints, tolerance: float, floor: float = 0) -> Optional[str]:
     """Returns the name of the first value whose entry in `differences` exceeds `tolerance`, or None."""
     return next((name for name, share in differences(these, those, floor).items() if share > tolerance), None)
+
+
+def outline_of(tensors: Iterable[torch.Tensor]) -> Outline:
+    """Returns up to 16 values of some of the tensors. Single numbers are left out, since most of them are counters."""
+    usable = [t for t in tensors if can_sample(t) and t.numel() > 1]
+    samples = [sample(t) for t in usable[:: len(usable) // OUTLINED | 1]]
+    return [x.tolist() for x in to_host([x[:: len(x) // 16 + 1] for x in samples])]
+
+
+def outlines_differ(these: Outline, those: Outline) -> bool:
+    """Reports whether the finite values of a tensor differ by more than the rounding of different devices."""
+    if list(map(len, these)) != list(map(len, those)):
+        return True
+    pairs = [[(x, y) for x, y in zip(a, b) if math.isfinite(x - y)] for a, b in zip(these, those)]
+    first, second = ({str(i): [pair[side] for pair in of] for i, of in enumerate(pairs)} for side in (0, 1))
+    return first_difference(first, second, tolerance=0.02) is not None

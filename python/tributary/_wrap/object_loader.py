@@ -22,6 +22,8 @@ from .object_state import (
 )
 
 CPU = torch.device("cpu")
+# With these attributes, bitsandbytes marks a CPU tensor over memory that the GPU's driver has allocated.
+PAGING = ("is_paged", "page_deviceid")
 _ABSENT: Any = object()  # stands for a value that this process lacks
 
 
@@ -32,6 +34,7 @@ class Loader:
 
     Attributes:
         lacking: The attributes that keep their values, because release 0.6.0 has left them out of the description.
+        unpaged: Whether a paged tensor has become an ordinary one, because this process had none to fill.
     """
 
     def __init__(self, tree: dict, surroundings: Surroundings, most_bytes: int, is_old: bool = False) -> None:
@@ -41,7 +44,9 @@ class Loader:
         self._tree = tree
         self._left_out = ONCE_LEFT_OUT if is_old else ()
         self.lacking: list[str] = []
+        self.unpaged = False
         self._around = surroundings
+        self._owner = 0  # the index of the parameter whose state is being loaded
         self.memory = Memory()
         for size, like in tree["storages"]:
             self.memory.storages.append(torch.empty(size, dtype=torch.uint8, device=self._device_like(like)))
@@ -164,6 +169,8 @@ class Loader:
         entries = []
         for key_node, value_node in items:
             key = self._value(key_node)
+            if (index := self._around.shared_index.get(id(key), -1)) in range(len(self._around.parameters)):
+                self._owner = index
             entries.append((key, self._value(value_node, x.get(key, _ABSENT))))
         x.clear()
         for key, value in entries:
@@ -225,9 +232,14 @@ class Loader:
             tuple(strides),
             offset,
         )
+        fields = node.get("fields", {})
         if "within" in node:
             memory = memory_of(self._around.parameters[node["within"]])
         else:
+            if fits and _is_paged(old):
+                self._move(node["storage"], old.device)
+            elif fields.get("is_paged"):
+                self._move(node["storage"], self._device_like(self._owner))
             memory = self._place(node["storage"], memory_of(old) if fits else None)
         if fits and address(memory_of(old)) == address(memory):
             new = old
@@ -237,8 +249,21 @@ class Loader:
             new = torch.nn.Parameter(new, False) if node.get("parameter") else new
             new.requires_grad_(bool(node.get("grad")))
         self._note(node, new)
-        self._load_fields(node.get("fields", {}), new)
+        self._load_tensor_fields(fields, new)
         return new
+
+    def _load_tensor_fields(self, fields: dict, t: torch.Tensor) -> None:
+        """Loads a tensor's attributes, except for those that describe the memory of another process."""
+        if fields.get("is_paged") or _is_paged(t):
+            self.unpaged |= not _is_paged(t)
+            fields = {name: x for name, x in fields.items() if name not in PAGING}
+            fields.update({name: x for name, x in vars(t).items() if name in PAGING})
+        self._load_fields(fields, t)
+
+    def _move(self, index: int, device: torch.device) -> None:
+        """Moves a storage to a device, unless a tensor already refers to it."""
+        if index not in self._placed:
+            self.memory.storages[index] = self.memory.storages[index].to(device)
 
     def _place(self, index: int, old: Optional[torch.Tensor]) -> torch.Tensor:
         """Returns a storage. At its first use it moves into the memory `old`, if that fits and is free."""
@@ -250,6 +275,10 @@ class Loader:
                 memory = self.memory.storages[index] = old.copy_(memory)
         self._taken.add(address(memory))
         return memory
+
+
+def _is_paged(t: torch.Tensor) -> bool:
+    return bool(getattr(t, "is_paged", False))
 
 
 def _view(memory: torch.Tensor, dtype: torch.dtype, shape: list, strides: list, offset: int) -> torch.Tensor:

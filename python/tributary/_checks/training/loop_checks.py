@@ -12,6 +12,7 @@ from .changes import Changes
 from .check import Check
 from .drill import Drill
 from .gradient_check import GradientCheck
+from .group_gradients import GroupGradients
 from .habits import Habits, UnseededUnits
 from .late import LateGradients
 from .mixing import Mixing
@@ -42,6 +43,7 @@ class LoopChecks(Check):
             Habits(member, tensors, rates),
             self.unseeded,
             self.gradients,
+            GroupGradients(member, tensors),
             Overflows(member),
             self.drill,
             RepeatCheck(member, description, notes.untrained, self.drill.steps),

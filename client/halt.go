@@ -1,0 +1,33 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"tributary/comm/wire"
+)
+
+// Halt halts the job, because the application has found a fault that no repetition of the step would remove. The worker
+// must serve the rank. Halt ends the session, and returns an error that wraps [ErrHalted] and has the given reason.
+func (w *Worker) Halt(ctx context.Context, rank int, why string) error {
+	var err error
+	cerr := w.call(ctx, func() {
+		var outs []Out
+		outs, err = w.ses.halt(rank, why, w.now())
+		w.send(outs)
+	})
+	return errors.Join(cerr, err)
+}
+
+func (s *Session) halt(rank int, why string, now time.Duration) ([]Out, error) {
+	s.beginCall(now)
+	r := s.ranks.served[rank]
+	if r == nil {
+		return nil, fmt.Errorf("rank %d: %w", rank, ErrNotMine)
+	}
+	s.validator.haltJob(rank, r.next, wire.ErrBadShape, why)
+	s.err = fmt.Errorf("%w: %s", ErrHalted, why)
+	return s.outs, s.err
+}
