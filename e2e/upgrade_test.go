@@ -23,6 +23,7 @@ import (
 
 // upgradedReleases are the releases from which servers are upgraded.
 var upgradedReleases = []upgradedRelease{
+	{"745b15da", true},
 	{"c796c0ff", true},
 	{"9d5201bf", true},
 	{"ab188fd1", true},

@@ -13,7 +13,7 @@ from listed import Machines
 from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
-LATEST = "c796c0ff.tar.gz"
+LATEST = "745b15da.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
