@@ -178,6 +178,9 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	if warning != "" {
 		l.out.say("%s", warning)
 	}
+	if text := foreignGPUsWarning(c.GPUs); text != "" {
+		l.out.say("warning: %s", text)
+	}
 	if c.TrustedNetwork {
 		l.out.say("warning: %s", cli.TrustWarning)
 	}
