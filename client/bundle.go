@@ -4,38 +4,63 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
+	"tributary/layout"
 	"tributary/optim"
 )
 
 // In a job with bundles, a worker that computes a step of all ranks of a bundle sends their mean in place of their
 // values. Every rank keeps its own contribution, with its headers, acknowledgements and retries. The choice is made for
-// each chunk as it is sent, so the remaining ranks continue separately when one moves to another worker.
+// each chunk as it is sent, so the remaining ranks continue separately when one moves to another worker. If bundles
+// have parts, the ranks of a whole part still share a mean then.
 
-// bundle holds the contributions of one bundle to one step, in rank order and without null ones.
+// bundle holds the contributions of one bundle, or of a part of it, to one step, in rank order and without null ones.
 type bundle []*contribution
 
 // carrier returns the contribution whose pushes carry the mean. Applications compute it last, so the mean can be sent
 // during its backward pass.
 func (b bundle) carrier() *contribution { return b[len(b)-1] }
 
-// bundleOf returns the contributions that are pushed as one mean with c, or nil if c is pushed separately. pending is
-// true, and the bundle nil, if the application has yet to compute some of them.
-func (p *pushes) bundleOf(c *contribution) (b bundle, pending bool) {
-	if p.plan.Bundle <= 1 || c.Null || c.separate {
-		return nil, false
+// scope says which ranks share a payload. A contribution's scope only shrinks.
+type scope uint8
+
+const (
+	wholeBundle scope = iota
+	onePart
+	singleRank
+)
+
+// bundleOf returns the contributions that are pushed as one mean with c, and their scope. The bundle is nil if c is
+// pushed separately. pending is true, and the bundle nil, if the application has yet to compute some of them.
+func (p *pushes) bundleOf(c *contribution) (b bundle, in scope, pending bool) {
+	mustStayExact := p.plan.Native.Pushes && p.plan.Rule.External && p.plan.Phase(c.Step) > 0
+	if p.plan.Bundle <= 1 || c.Null || c.scope == singleRank || mustStayExact {
+		return nil, singleRank, false
 	}
-	ranks := p.plan.BundleOf(c.Rank)
+	if b, pending = p.gather(p.plan.BundleOf(c.Rank), c.Step, wholeBundle); b != nil || pending {
+		return b, wholeBundle, pending
+	}
+	if part := p.plan.PartOf(c.Rank); p.plan.BundleParts > 1 && part.Len() > 1 {
+		if b, pending = p.gather(part, c.Step, onePart); b != nil || pending {
+			return b, onePart, pending
+		}
+	}
+	return nil, singleRank, false
+}
+
+// gather returns the contributions of the given ranks to a step, or nil if they cannot share a mean in that scope.
+// pending is as for [pushes.bundleOf].
+func (p *pushes) gather(ranks layout.Range, step uint64, in scope) (b bundle, pending bool) {
 	b = make(bundle, ranks.Len())
 	for _, x := range p.flight {
-		if x.Step == c.Step && ranks.Lo <= x.Rank && x.Rank < ranks.Hi {
+		if x.Step == step && ranks.Lo <= x.Rank && x.Rank < ranks.Hi {
 			b[x.Rank-ranks.Lo] = x
 		}
 	}
 	for i, x := range b {
 		switch r := p.ranks.served[ranks.Lo+i]; {
-		case x == nil && r != nil && r.next <= c.Step:
+		case x == nil && r != nil && r.next <= step:
 			pending = true
-		case x == nil || x.separate:
+		case x == nil || x.scope > in:
 			return nil, false
 		}
 	}
@@ -43,6 +68,18 @@ func (p *pushes) bundleOf(c *contribution) (b bundle, pending bool) {
 		return nil, true
 	}
 	return slices.DeleteFunc(b, func(x *contribution) bool { return x.Null }), false
+}
+
+// shrinkScope records that c is sent in the given scope, and forgets the means that it carries for a wider one.
+func (p *pushes) shrinkScope(c *contribution, to scope) {
+	if c.Null || to <= c.scope {
+		return
+	}
+	c.scope = to
+	if p.plan.Bundle > 1 {
+		c.bytes = nil
+		c.means = nil
+	}
 }
 
 // maySendInBundle reports whether chunk ci of c, a member of b, can be sent. The mean needs the final values of all
@@ -64,11 +101,11 @@ func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header)
 	}
 	if finite {
 		if mean := p.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
-			h.Encoding, h.Source = p.plan.MeanEncoding(), checksum
+			h.Encoding, h.Source = c.scope.encoding(p.plan, int(h.Chunk)), checksum
 			return mean
 		}
 	}
-	c.separate = true
+	p.shrinkScope(c, singleRank)
 	return c.chunkBytes(p.plan, i, int(h.Chunk))
 }
 
@@ -77,7 +114,7 @@ func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header)
 func (enc *encoder) meanPayload(b bundle, i, ci int) []byte {
 	payload := b.carrier().cachedMean(i, ci)
 	if *payload == nil {
-		*payload = b.encodeMean(enc.plan, enc.sparePayload(), i, ci)
+		*payload = b.encodeMean(enc.plan, b.carrier().scope, enc.sparePayload(), i, ci)
 	}
 	return *payload
 }
@@ -110,7 +147,7 @@ func packMean(mean []float32, e wire.Encoding) []byte {
 // c's chunk as missing. The carrier's own probe does not reveal a lost mean if the shard holds that rank's values from
 // an earlier worker.
 func (p *pushes) resendMean(c *contribution, ci int, seq uint64) {
-	b, _ := p.bundleOf(c)
+	b, _, _ := p.bundleOf(c)
 	if b != nil && b.carrier().state[ci] != unsent && b.carrier().sent[ci] < seq {
 		p.resend(b.carrier(), ci)
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"unsafe"
@@ -34,7 +35,8 @@ type landing struct {
 	// Guarded by mu of destinations.
 	timeline, version uint64
 	chunks            []progress
-	reading           int // unreleased messages whose payload is in data, and pins
+	decoded           map[int]*byte // by chunk that is being received: the start of the bfloat16 payload that it was decoded from
+	reading           int           // unreleased messages whose payload is in data, and pins
 }
 
 type progress uint8
@@ -54,7 +56,41 @@ func (s *Session) Destination(h *wire.Header, n int) (dst []byte, done func()) {
 func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !h.Kind.HasParams() || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != wire.F32 ||
+	x, values := d.reserveLocked(h, wire.F32, n)
+	if x == nil {
+		return nil, nil
+	}
+	return wire.Bytes32(values), func() { d.done(x, int(h.Chunk)) }
+}
+
+// decode writes bfloat16 parameters to their version's memory, if that is free for them, and returns the message to
+// handle in place of m. Each connection calls it on its own goroutine, so the session does not touch these values.
+func (d *destinations) decode(m *wire.Message) *wire.Message {
+	if !m.Kind.HasParams() || m.Encoding != wire.BF16 || m.Tag != nil || !m.Sound() {
+		return m
+	}
+	d.mu.Lock()
+	x, values := d.reserveLocked(&m.Header, wire.BF16, len(m.Tail))
+	d.mu.Unlock()
+	if x == nil {
+		return m
+	}
+	wire.BF16.Decode(values, m.Tail, len(values), 0)
+	d.mu.Lock()
+	x.decoded[int(m.Chunk)] = unsafe.SliceData(m.Tail)
+	d.mu.Unlock()
+	decoded := wire.NewMessage(m.Header, m.Tail, func() {
+		d.done(x, int(m.Chunk))
+		m.Release()
+	})
+	decoded.Vouch()
+	return decoded
+}
+
+// reserveLocked gives the caller the chunk of a landing for a message with n bytes of parameters in encoding e. It
+// returns nil for any other message, and if the chunk is not free. Otherwise the caller must call done.
+func (d *destinations) reserveLocked(h *wire.Header, e wire.Encoding, n int) (*landing, []float32) {
+	if !h.Kind.HasParams() || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != e ||
 		h.Job != d.job || h.OtherSubmission(d.submission) || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
 		return nil, nil
 	}
@@ -62,13 +98,13 @@ func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	if !d.async {
 		x, version = d.landings[h.Step%uint64(len(d.landings))], h.Step
 	}
-	if x.timeline != h.Timeline || x.version != version || x.chunks[h.Chunk] != missing || n != 4*r.Len() {
+	if x.timeline != h.Timeline || x.version != version || x.chunks[h.Chunk] != missing || n != e.Bytes(r.Len(), nil) {
 		return nil, nil
 	}
 	x.chunks[h.Chunk] = receiving
 	x.reading++
 	d.reading++
-	return wire.Bytes32(x.data[r.Lo:r.Hi]), func() { d.done(x, int(h.Chunk)) }
+	return x, x.data[r.Lo:r.Hi]
 }
 
 // done records that the message received into a chunk of x was released. If the session did not accept the chunk,
@@ -78,6 +114,7 @@ func (d *destinations) done(x *landing, chunk int) {
 	defer d.mu.Unlock()
 	x.reading--
 	d.reading--
+	delete(x.decoded, chunk)
 	if x.chunks[chunk] == receiving {
 		x.chunks[chunk] = missing
 	}
@@ -120,15 +157,16 @@ func (d *destinations) pin(x *landing, n int) {
 }
 
 func newLanding(data []float32, chunks int) *landing {
-	return &landing{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks)}
+	return &landing{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks), decoded: map[int]*byte{}}
 }
 
-// accept stops connections from writing a chunk of x. here reports whether payload was received directly into the
+// accept stops connections from writing a chunk of x. here reports whether payload was received or decoded into the
 // chunk. ok is false if a connection is currently writing another copy there.
 func (d *destinations) accept(x *landing, chunk int, payload []byte) (here, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	here = len(payload) > 0 && unsafe.SliceData(payload) == (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo]))
+	source := cmp.Or(x.decoded[chunk], (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo])))
+	here = len(payload) > 0 && unsafe.SliceData(payload) == source
 	if x.chunks[chunk] == receiving && !here {
 		return false, false
 	}

@@ -142,6 +142,7 @@ func (d *download) noteProbes(servers sample) { d.probed = servers }
 func (p *pulls) pullHeader(v *version) wire.Header {
 	h := p.header(wire.Pull)
 	h.Step = v.v
+	wire.Float32Request{Wanted: p.unrounded}.Put(&h)
 	if p.async() {
 		h.Step, h.Seq = math.MaxUint64, v.v
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"slices"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
 	"tributary/internal/vec"
 	"tributary/job/plan"
@@ -11,7 +10,8 @@ import (
 
 // A shared worker reads the gradients of a whole machine. Its driver therefore takes the means of chunks on other
 // goroutines, shortly before the session sends them. The results only fill the caches of the contributions, so they
-// are bitwise identical to the means that a session takes itself.
+// are bitwise identical to the means that a session takes itself. Under the encoding native, every driver does so, and
+// treats a single rank that it narrows like a bundle of one.
 
 // meansAhead is the number of a shard's next chunks whose means are taken in advance.
 const meansAhead = 4
@@ -29,6 +29,7 @@ const (
 type meanTask struct {
 	plan    *plan.Worker
 	members bundle // run reads only their ranks, weights and tensors, which never change
+	scope   scope
 	chunk   int
 
 	payloads [][]byte   // by role: spare memory, and after run the mean, or nil if that is not finite
@@ -44,7 +45,7 @@ type screened struct {
 // run does the task. Any goroutine may call it.
 func (t *meanTask) run() {
 	for i, spare := range t.payloads {
-		t.payloads[i] = t.members.encodeMean(t.plan, spare, i, t.chunk)
+		t.payloads[i] = t.members.encodeMean(t.plan, t.scope, spare, i, t.chunk)
 		for _, c := range t.members {
 			checksum, finite := vec.Screen(0, c.chunkBytes(t.plan, i, t.chunk), false)
 			t.screened = append(t.screened, screened{checksum, finite})
@@ -66,26 +67,32 @@ func (c *contribution) screen(p *plan.Worker, i, ci int) (checksum uint32, finit
 	return vec.Screen(0, c.chunkBytes(p, i, ci), false)
 }
 
-// encodeMean returns the payload with the mean of chunk ci of the i-th role, or nil if that is not finite. It reuses
-// the memory of spare.
-func (b bundle) encodeMean(p *plan.Worker, spare []byte, i, ci int) []byte {
-	metas := make([]aggregate.Meta, len(b))
-	for j, x := range b {
-		metas[j] = aggregate.Meta{Rank: x.Rank, Examples: x.Examples}
+// encoding returns the encoding of a mean of chunk ci in this scope, which has several ranks.
+func (s scope) encoding(p *plan.Worker, ci int) wire.Encoding {
+	if s == onePart {
+		return wire.PartMean
 	}
-	var weights aggregate.Bundles
-	weights.Weigh(p.WeighBy, p.Bundle, metas)
-	l := p.Layout
-	at, size := l.Chunk(ci).Lo, wire.F32.Bytes(l.Chunk(ci).Len(), nil)
+	return p.MeanEncodingOf(ci)
+}
+
+// encodeMean returns the payload with the mean of chunk ci of the i-th role, or nil if that is not finite. For a single
+// rank it returns the result of [narrow]. It reuses the memory of spare.
+func (b bundle) encodeMean(p *plan.Worker, in scope, spare []byte, i, ci int) []byte {
+	l, chunk := p.Layout, p.Layout.Chunk(ci)
+	if in == singleRank {
+		return narrow(spare, b[0].tensors[i][chunk.Lo:chunk.Hi])
+	}
+	size, values := wire.F32.Bytes(chunk.Len(), nil), in.encoding(p, ci).Values()
 	mean := wire.ViewFloat32s(slices.Grow(spare, size)[:size])
-	rows := make([][]float32, len(b))
+	sum := b.newSum(p, in, i)
 	for _, block := range l.Blocks(nil, ci) {
-		for j, x := range b {
-			rows[j] = x.tensors[i][block.Lo:block.Hi]
+		out := mean[block.Lo-chunk.Lo : block.Hi-chunk.Lo]
+		sum.take(&l.Tensors[block.Tensor], block.Lo, out)
+		if in == wholeBundle && values == wire.F32 && p.Native.RoundsMean(block.Range) {
+			vec.RoundToHalf(out)
 		}
-		aggregate.BundleMean(&l.Tensors[block.Tensor], &weights.Within[0], rows, mean[block.Lo-at:block.Hi-at])
 	}
-	return packMean(mean, p.Push)
+	return packMean(mean, values)
 }
 
 // offloadMeans makes the session pass the means to start, which must run each task and then call finishMean.
@@ -104,7 +111,10 @@ func (p *pushes) requestMeans(b bundle, k, ci int) bool {
 		if c.means[next] != meanUnasked || c.state[next] != unsent || !p.maySendInBundle(b, c, next) {
 			continue
 		}
-		t := &meanTask{plan: p.plan, members: b, chunk: next}
+		if c.scope == singleRank && !p.plan.PushesNarrow(next) {
+			continue
+		}
+		t := &meanTask{plan: p.plan, members: b, scope: c.scope, chunk: next}
 		for range c.roles {
 			t.payloads = append(t.payloads, p.encoder.sparePayload())
 		}
@@ -118,6 +128,9 @@ func (p *pushes) requestMeans(b bundle, k, ci int) bool {
 // application may have reused the memory.
 func (p *pushes) finishMean(t *meanTask) {
 	carrier := t.members.carrier()
+	if carrier.scope != t.scope {
+		return
+	}
 	if slices.ContainsFunc(t.members, func(c *contribution) bool { return !slices.Contains(p.flight, c) }) {
 		carrier.means[t.chunk] = meanUnasked
 		return

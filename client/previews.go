@@ -23,7 +23,7 @@ func (c *core) wantsPreviews(k int) bool {
 // storePreview keeps the preview m in the memory of its version.
 func (p *pulls) storePreview(m *wire.Message) {
 	p.partial = true
-	if p.plan.PreviewNorm == 0 || m.Tag != nil || !p.validChunk(m) { // The server may overwrite shared memory.
+	if p.plan.PreviewNorm == 0 || m.Tag != nil || !p.validChunk(m) || p.isTooRound(m) { // The server may overwrite shared memory.
 		return
 	}
 	ci, v := int(m.Chunk), p.buffer(m)

@@ -3,12 +3,10 @@ package client
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/shm"
 )
 
 // ShareOptions say how the processes of a machine share a worker.
@@ -24,9 +22,8 @@ type ShareOptions struct {
 // parameters, and the mean of their gradients is sent once. Its methods are safe for concurrent use.
 type Shared struct {
 	w     *Worker
-	state *sharing      // used only on the worker's goroutine
-	seats []*Seat       // likewise
-	cores chan struct{} // holds a token for each mean that is being taken
+	state *sharing // used only on the worker's goroutine
+	seats []*Seat  // likewise
 	reads sharedReads
 	// referenceIn is the timeline of the reference model that the worker has cached. Only reads in vectorLane use it.
 	referenceIn uint64
@@ -41,10 +38,10 @@ func Share(w *Worker, o ShareOptions) (*Shared, error) {
 	if o.Processes < 1 {
 		return nil, fmt.Errorf("a worker for %d processes: want 1 or more", o.Processes)
 	}
-	g := &Shared{w: w, state: newSharing(w.ses, o), cores: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	g := &Shared{w: w, state: newSharing(w.ses, o)}
 	return g, w.call(context.Background(), func() {
 		w.shared = g
-		w.ses.pushes.offloadMeans(g.startMean)
+		w.offloadMeans()
 	})
 }
 
@@ -52,32 +49,6 @@ func Share(w *Worker, o ShareOptions) (*Shared, error) {
 func (g *Shared) proceed() {
 	g.w.send(g.w.ses.Advance(g.w.now()))
 	g.w.wakeCallers()
-}
-
-// startMean runs a task on a goroutine of its own, and gives the result to the session.
-func (g *Shared) startMean(t *meanTask) {
-	var files []*shm.File // A rollback may drop the buffers that the task reads.
-	for _, c := range t.members {
-		for _, tensor := range c.tensors {
-			if f, _ := shm.Of(wire.Bytes32(tensor)); f != nil {
-				f.Retain()
-				files = append(files, f)
-			}
-		}
-	}
-	w := g.w
-	w.others.Go(func() {
-		g.cores <- struct{}{}
-		t.run()
-		<-g.cores
-		for _, f := range files {
-			f.Release()
-		}
-		_ = w.call(context.Background(), func() { // A worker that has left needs no mean.
-			w.ses.pushes.finishMean(t)
-			w.send(w.ses.Advance(w.now()))
-		})
-	})
 }
 
 // tick runs the seats' timers, and updates what heartbeats say about them.

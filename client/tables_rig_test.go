@@ -37,7 +37,14 @@ type rig struct {
 // needs its tensors.
 func newRig(t *testing.T, s *job.Spec, workers int, tensors ...layout.Tensor) *rig {
 	t.Helper()
-	p, err := plan.Compile(job.NewRecord(s, tensors))
+	return newRigOf(t, job.NewRecord(s, tensors), workers)
+}
+
+// newRigOf is like [newRig] for a record.
+func newRigOf(t *testing.T, rec *job.Record, workers int) *rig {
+	t.Helper()
+	s := rec.Spec
+	p, err := plan.Compile(rec)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,11 @@ func (s *Spec) checkBundle(c *checker) {
 		c.between("bundle", s.Bundle, 1, ledger.MaxRanks)
 		return
 	}
-	if !s.HasBundles() {
+	if s.BundleParts < 0 || s.BundleParts > ledger.MaxRanks {
+		c.between("bundle_parts", s.BundleParts, 1, ledger.MaxRanks)
+		return
+	}
+	if !s.HasBundles() { // A launcher may still add bundles, so compilation checks that the parts divide them.
 		return
 	}
 	if need, setting := s.bundleConflict(); need != "" {
@@ -42,7 +46,7 @@ func (s *Spec) WhyNoBundle(size int) string {
 func (s *Spec) bundleConflict() (need, setting string) {
 	const (
 		mean       = "the plain mean"
-		dense      = "dense pushes in f32 or bf16"
+		dense      = "dense pushes in f32, native or bf16"
 		allRanks   = "steps with the gradients of all ranks"
 		recomputed = "gradients that any worker can recompute"
 	)
@@ -65,7 +69,7 @@ func (s *Spec) bundleConflict() (need, setting string) {
 		return mean, "aggregate.rule " + s.Aggregate.Name()
 	case s.Aggregate.Clip > 0:
 		return mean, "aggregate.clip"
-	case s.Encoding.Push != F32 && s.Encoding.Push != BF16:
+	case !s.Encoding.Push.KeepsValues() && s.Encoding.Push != BF16:
 		return dense, fmt.Sprintf("encoding.push %s", s.Encoding.Push)
 	case s.Model.Kind == "sparse":
 		return dense, "model.kind sparse"

@@ -23,7 +23,7 @@ func (s *Spec) checkExternal(c *checker) {
 		set  bool
 		why  string
 	}{
-		{"encoding", s.Encoding.Push != F32 || s.Encoding.Pull != F32, rounds},
+		{"encoding", !s.Encoding.Push.KeepsValues() || !s.Encoding.Pull.KeepsValues(), rounds},
 		{"aggregate.rule", s.Aggregate.Name() != "mean", changes},
 		{"aggregate.clip", s.Aggregate.Clip > 0, changes},
 		{"optimizer.clip", s.Optimizer.Clip != optim.ClipSpec{}, changes},

@@ -16,7 +16,7 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	if m.Role == role.Embeddings {
 		return g.checkRows(m)
 	}
-	if !g.takes(m.Encoding, m.Role) {
+	if !g.takes(m.Encoding, m.Role, int(m.Chunk)) {
 		return wire.ErrBadEncoding, fmt.Sprintf("%v is not the job's encoding", m.Encoding)
 	}
 	switch {
@@ -64,13 +64,17 @@ func (g *staging) checkValues(m *wire.Message, encoding wire.Encoding) (wire.Cod
 	return wire.OK, ""
 }
 
-// takes reports whether the job accepts encoding e for contributions in role r.
-func (g *staging) takes(e wire.Encoding, r role.Role) bool {
+// takes reports whether the job accepts encoding e for contributions to a chunk of the model in role r.
+func (g *staging) takes(e wire.Encoding, r role.Role, chunk int) bool {
 	switch {
 	case r == role.Residual:
 		return e == wire.F32
-	case e == g.cfg.MeanEncoding(), e == wire.InBundle:
+	case e == g.cfg.MeanEncodingOf(chunk), e == wire.InBundle:
 		return g.cfg.Bundle > 1
+	case e == wire.PartMean:
+		return g.cfg.BundleParts > 1
+	case e == wire.BF16 && g.cfg.PushesNarrow(chunk):
+		return true
 	case e == wire.Rows:
 		return g.cfg.Rule.Spec().Runs && g.cfg.Push == wire.F32 && !g.cfg.Dense
 	}

@@ -81,7 +81,7 @@ func newLocalRun(task *Task, p *plan.Pipeline, params []float32) *localRun {
 	}
 	t := &localRun{task: task, plan: p, pushed: make([]map[optim.Role][]float32, p.Ranks),
 		rule: optim.NewRunner(p.Rule, p.Layout, params, optim.RunnerOptions{Seed: task.Spec.Seed}),
-		agg:  aggregate.NewRunner(p.Agg, p.Layout, aggregate.RunnerOptions{Ranks: p.Ranks, Bundle: p.Bundle, Seed: p.Seed})}
+		agg:  aggregate.NewRunner(p.Agg, p.Layout, aggregate.RunnerOptions{Ranks: p.Ranks, Bundle: p.Bundle, BundleParts: p.BundleParts, Seed: p.Seed})}
 	for i := range t.pushed {
 		t.pushed[i] = map[optim.Role][]float32{}
 	}

@@ -53,6 +53,7 @@ var viewCases = []struct {
 	{[]Kind{Saved}, RankSteps{Behind: 2, Hash: 3}, always(RankStepsOf), Header{At: 2, Seq: 3}},
 	{[]Kind{Partial, AskPartial, SentPartial}, Exchange{ViaSolver: true}, always(ExchangeOf), Header{Seq: 1}},
 	{[]Kind{Serving}, ServerAbilities{5}, always(ServerAbilitiesOf), Header{Count: 5}},
+	{[]Kind{Pull}, Float32Request{Wanted: true}, always(Float32RequestOf), Header{Count: 1}},
 	{[]Kind{Push}, PreviewRequest{Wanted: true}, always(PreviewRequestOf), Header{Seq: 1}},
 	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
 	{[]Kind{Serving}, Notice{6}, always(NoticeOf), Header{Nanos: 6}},

@@ -8,7 +8,8 @@ var about = []Field{
 	{Path: "steps", Range: "1 to 2^50 updates", Meaning: "Length of the job. In an asynchronous job, the steps of each rank."},
 	{Path: "batch", Range: "1 to 2^24 examples", Meaning: "Batch size of each rank; the global batch is ranks × batch. Workers with a custom model choose their own."},
 	{Path: "ranks", Range: "0 to 4096; 0: as many as workers", Meaning: "Data streams, each with one gradient per step. Results depend on their number, not on the number of workers."},
-	{Path: "bundle", Range: "a divisor of ranks; 0: 1", Meaning: "Consecutive ranks whose mean is taken first, which changes the last bits. A worker with a whole bundle pushes only that mean. Needs the mean, dense f32 or bf16 pushes and recomputable steps of all ranks."},
+	{Path: "bundle", Range: "a divisor of ranks; 0: 1", Meaning: "Consecutive ranks whose mean is taken first, which changes the last bits. A worker with a whole bundle pushes only that mean. Needs the mean, dense f32, native or bf16 pushes and recomputable steps of all ranks."},
+	{Path: "bundle_parts", Range: "a divisor of bundle; 0: 1", Meaning: "Equal parts of a bundle whose means are taken first, which changes the last bits. The other workers share a lost worker's bundle in whole parts, and push one mean for each. tributary run --machines chooses it."},
 	{Path: "workers", Range: "1 to 4096", Meaning: "Worker processes to wait for before the first step. After timeouts.start the job begins with those that joined, and halts if none did. Later any number may join and leave."},
 	{Path: "servers", Range: "0 to 2048; 0: all, also later ones", Meaning: "Servers that hold the shards. As many must be alive when the job is submitted; submit waits 30 s for them. With 0, tributary up starts one for each replica."},
 	{Path: "shards", Range: "0 to 16384; 0: 8 per server", Meaning: "Parts of the model that are placed one by one; at most one per chunk. Does not change results."},
@@ -24,8 +25,8 @@ var about = []Field{
 	{Path: "recompute", Range: "true, false", Meaning: "false if workers cannot reproduce a gradient: steps then commit atomically, and a worker failure can change the result. Rules with global reductions need true."},
 	{Path: "rank_state", Range: "true, false", Meaning: "Each gradient carries an opaque state of its rank (SaveState), which checkpoints contain and the rank's next worker receives (LoadState). Above 1 MiB it counts against memory_budget."},
 	{Path: "level", Range: "applied, durable", Meaning: "When a push is acknowledged: applied in the server's memory and held by its second replica, if there is one, or contained in a recorded checkpoint. Flush waits for it; steps never do. durable needs checkpoint.every above 0."},
-	{Path: "window", Range: "0 to 1024 chunks; 0: from the sizes", Meaning: "Chunks of one gradient in flight to one shard. By default 8, or fewer so that all ranks together have at most 64 MiB in flight to one server."},
-	{Path: "memory_budget", Range: "1MiB or more; B, kB, MB, GB, TB, KiB, MiB, GiB, TiB", Meaning: "Memory of one server for staged gradients, stale versions, the sums that shards exchange, and the states of ranks above 1 MiB. A job that could need more is refused, with the arithmetic. What is left allows larger pushes of embedding rows. Parameters and optimizer state come on top."},
+	{Path: "window", Range: "0 to 1024 chunks; 0: from the sizes", Meaning: "Chunks of one gradient in flight to one shard. By default 8, or fewer so that all ranks together have at most 64 MiB in flight to one server. A script's new job counts each bundle as one rank."},
+	{Path: "memory_budget", Range: "1MiB or more; B, kB, MB, GB, TB, KiB, MiB, GiB, TiB", Meaning: "Memory of one server for staged gradients, stale versions, the sums that shards exchange, and the states of ranks above 1 MiB. A job that could need more is refused, with the arithmetic. What is left allows larger pushes of embedding rows. Parameters and optimizer state come on top. A script's new training job gets half the memory of its smallest server, if that is more than the default."},
 
 	{Path: "model.kind", Range: "softmax, mlp, mup, cnn, sparse, tensors, none", Meaning: "A built-in model, tensors for workers with a custom one, or none for an objective whose parameters are its own (docs/research/games.md). mup is an mlp in the maximal update parametrisation, for the rule mu_lo. sparse is softmax regression with one row of weights per feature; with a rule that supports sparse gradients, workers push only the rows that their batch touches."},
 	{Path: "model.hidden", Range: "list of widths, 1 to 2^20 each", Meaning: "Hidden layers of an mlp or mup, and of the dense part of a cnn."},
@@ -252,8 +253,8 @@ var about = []Field{
 	{Path: "closing.late", Range: "drop, count", Meaning: "Late gradients are dropped, or count in the next step as stale ones."},
 	{Path: "closing.max_lag", Range: "0 to 1024 steps", Meaning: "How many steps later they still count."},
 
-	{Path: "encoding.push", Range: "f32, bf16, f16, int8, int4, topk, sign, seeds", Meaning: "Compression of gradients: docs/compression.md. encoding: int8 is short for this field with parameters in f32."},
-	{Path: "encoding.pull", Range: "f32, bf16, f16; with fragments f32, int8, int4", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
+	{Path: "encoding.push", Range: "f32, bf16, f16, int8, int4, topk, sign, seeds, native", Meaning: "Compression of gradients: docs/compression.md. encoding: int8 is short for this field with parameters in f32, and encoding: native for both directions."},
+	{Path: "encoding.pull", Range: "f32, bf16, f16, native; with fragments f32, int8, int4", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
 	{Path: "encoding.keep", Range: "0 to 1; 0: 0.01", Meaning: "topk: share of the gradient's elements that is sent, at least one per chunk."},
 
 	{Path: "checkpoint.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Checkpoint interval. Steps wait for the disk only if a server lacks the memory to buffer a checkpoint. In an asynchronous job ranks wait there for each other. For large nodes, the default on a cluster is about 50 rounds."},

@@ -14,7 +14,8 @@ import (
 func (d *decoder) normalize(root *yaml.Node) {
 	splitKeys(root, 0)
 	d.rename(root)
-	expandWord(root, "encoding", "push", implied("pull", "!!str", string(job.F32)), implied("keep", "!!int", "0"))
+	pull := job.EncodingName(valueAt(root, "encoding")).ImpliedPull()
+	expandWord(root, "encoding", "push", implied("pull", "!!str", string(pull)), implied("keep", "!!int", "0"))
 	expandWord(root, "objective", "rule")
 	expandWord(root, "estimate", "rule")
 	expandWord(root, "world", "name")

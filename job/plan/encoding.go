@@ -9,8 +9,12 @@ import (
 	"tributary/protocol"
 )
 
-// encoding returns the wire encoding for a name from a validated job file.
+// encoding returns the wire encoding for a name from a validated job file. For native, that is the encoding of the
+// chunks that are not narrow.
 func encoding(name job.EncodingName) wire.Encoding {
+	if name == job.Native {
+		return wire.F32
+	}
 	e, _ := wire.EncodingNamed(string(name))
 	return e
 }
@@ -29,7 +33,9 @@ func (p *Pipeline) how() *wire.How {
 func (p *Pipeline) StepBytes() (push, pull int64) {
 	last := p.Layout.Chunk(p.Layout.Chunks() - 1).Len()
 	push = int64(p.Layout.Chunks()-1)*p.chunkBytes() + int64(pushEncoding(p.Spec).Bytes(last, p.how())*len(p.Rule.Spec().AllRoles()))
-	return push, int64(encoding(p.Spec.Encoding.Pull).Bytes(p.Layout.P, p.how()))
+	pull = int64(encoding(p.Spec.Encoding.Pull).Bytes(p.Layout.P, p.how()))
+	savedPush, savedPull := p.savedBytes()
+	return push - savedPush, pull - savedPull
 }
 
 // besideBytes returns the most bytes that a push of one chunk carries in addition to its encoded gradient: the values
@@ -50,14 +56,15 @@ func (p *Pipeline) besideBytes() (most int64) {
 func (p *Pipeline) encodings() string {
 	e := p.Spec.Encoding
 	what := map[job.EncodingName]string{
-		job.F32:   "as computed",
-		job.BF16:  "rounded to 8 bits, in the range of float32",
-		job.F16:   "rounded to 11 bits; more than 65504 is refused, and what is below 6e-8 becomes 0",
-		job.Int8:  "unbiased stochastic rounding to 255 levels, in blocks of 256; the same bits for the same seed",
-		job.Int4:  "unbiased stochastic rounding to 15 levels, in blocks of 64; the same bits for the same seed",
-		job.TopK:  fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
-		job.Seeds: fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
-		job.Sign:  "signs, and the mean magnitude of each 256 elements; a worker adds the residual to its next push",
+		job.F32:    "as computed",
+		job.Native: "as computed, in the type of each parameter",
+		job.BF16:   "rounded to 8 bits, in the range of float32",
+		job.F16:    "rounded to 11 bits; more than 65504 is refused, and what is below 6e-8 becomes 0",
+		job.Int8:   "unbiased stochastic rounding to 255 levels, in blocks of 256; the same bits for the same seed",
+		job.Int4:   "unbiased stochastic rounding to 15 levels, in blocks of 64; the same bits for the same seed",
+		job.TopK:   fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
+		job.Seeds:  fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
+		job.Sign:   "signs, and the mean magnitude of each 256 elements; a worker adds the residual to its next push",
 	}
 	if p.SecureSum != nil {
 		e.Push = "masked fixed point"
@@ -65,14 +72,20 @@ func (p *Pipeline) encodings() string {
 	}
 	push, pull := p.StepBytes()
 	s := fmt.Sprintf("pushed in %s, %s per rank and step: %s\npulled in %s, %s per worker and step", e.Push, Rounded(push), what[e.Push], e.Pull, Rounded(pull))
-	if e.Pull != job.F32 {
+	if p.Pull != wire.F32 || p.Native.Pulls {
 		s += ": rounded copies; servers keep, update and export float32"
 	}
+	s += p.explainNative()
 	if p.Spec.HasBundles() {
 		s += fmt.Sprintf("\na worker that serves a whole bundle of %d ranks pushes only their mean", p.Bundle)
-		if e.Push != job.F32 {
+		if e.Push == job.Native {
+			s += ", which is rounded for bfloat16 parameters"
+		} else if e.Push != job.F32 {
 			s += "; only means are rounded, and the ranks of a divided bundle travel in f32"
 		}
+	}
+	if p.BundleParts > 1 {
+		s += fmt.Sprintf("\na bundle is summed in %d parts, and each part of a divided bundle travels as one mean in f32", p.BundleParts)
 	}
 	if e.Feedback() {
 		s += fmt.Sprintf("\neach rank's residual, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))

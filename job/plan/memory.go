@@ -121,6 +121,9 @@ func (p *Pipeline) memoryOf() Memory {
 	if e := encoding(p.Spec.Encoding.Pull); e != wire.F32 {
 		m.Copies = product(int64(protocol.Versions(p.Closing, p.Spec.Staleness, rule)), whole, int64(e.Bytes(1, nil)))
 	}
+	if p.Native.Pulls {
+		m.Copies = product(int64(protocol.Versions(p.Closing, p.Spec.Staleness, rule)), min(whole, p.narrow), bytesBF16)
+	}
 	if p.SecureSum != nil {
 		m.Added = product(whole, 8)
 	}
@@ -216,6 +219,16 @@ func (p *Pipeline) window() int {
 		n = min(n, int64(p.Spec.MemoryBudget)/2/((p.stagedBytes()+rows)*senders*int64(p.perServer())))
 	}
 	return int(max(1, min(n, maxCredits, maxQueue/senders)))
+}
+
+// BundleWindow returns the window for a new job with bundles, in which each bundle counts as one sender. The pushes of
+// divided bundles must still fit half of the memory budget. A stored job keeps its window, which fits its budget.
+func (p *Pipeline) BundleWindow() int {
+	ranks := int64(p.Ranks) * p.depth()
+	bundles := ranks / int64(max(1, p.Bundle))
+	flying := inFlight / (p.chunkBytes() * bundles * int64(p.perServer()))
+	staged := int64(p.Spec.MemoryBudget) / 2 / (p.stagedBytes() * ranks * int64(p.perServer()))
+	return max(p.Window, int(min(flying, staged, maxCredits, maxQueue/ranks)))
 }
 
 // InFlight returns the most bytes of contributions that can be in flight to shard k if workers respect their

@@ -74,7 +74,7 @@ func (p *Pipeline) live() (server, worker int64) {
 	if s.HasSecureSum() { // The masked update stays until it is applied.
 		worker += 2 * params
 	}
-	if p.Push != wire.F32 || p.Pull != wire.F32 { // float32 values leave and arrive in place
+	if p.Push != wire.F32 || p.Pull != wire.F32 || p.narrow > 0 { // float32 values leave and arrive in place
 		worker += min(params, inFlight)
 	}
 	return server, worker
@@ -94,7 +94,11 @@ func (p *Pipeline) Shared() int64 {
 	if p.Closing.Who == round.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 {
 		return 0
 	}
-	return int64(protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())) * int64(bytesF32*p.Layout.P)
+	mapped := int64(p.Layout.P)
+	if p.Native.Pulls {
+		mapped -= p.narrow
+	}
+	return int64(protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())) * bytesF32 * mapped
 }
 
 // usualStaged returns the bytes of contributions that a server holds if all pushes are dense. [Memory.Staged] is
@@ -186,7 +190,8 @@ func (p *Pipeline) mappedBytes() int64 {
 		return 0
 	}
 	push, _ := p.StepBytes()
-	return max(0, int64(p.Ranks)*p.depth()*push/int64(p.Servers)-p.usualStaged())
+	saved, _ := p.savedBytes()
+	return max(0, int64(p.Ranks)*p.depth()*(push+saved)/int64(p.Servers)-p.usualStaged())
 }
 
 // ExplainCapacity describes what the job takes on a server that may use the given bytes of memory, and whether training

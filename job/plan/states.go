@@ -34,6 +34,9 @@ func (p *Pipeline) stateBudget() protocol.StateBudget {
 	}
 	beside := p.Memory
 	beside.States = 0
+	if p.Native.Pulls { // A state that fits the budget with float32 must not halt the job under this default.
+		beside.Copies = 0
+	}
 	budget := int64(p.Spec.MemoryBudget)
 	return protocol.StateBudget{Total: budget, Room: max(0, budget-beside.Sum()), Copies: p.stateCopies(), Beside: p.mostBesideStates()}
 }

@@ -61,7 +61,7 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	sc.Agg.Layout = m.lay
 	sc.Agg.Begin(m.agg.spec, m.cfg.Seed, push, contributions, m.agg.state)
 	if m.cfg.Bundle > 1 {
-		sc.bundles.Weigh(m.agg.spec.By, m.cfg.Bundle, contributions)
+		sc.bundles.WeighInParts(m.agg.spec.By, m.cfg.Bundle, m.cfg.BundleParts, contributions)
 	}
 	if m.agg.spec.Streams() {
 		err := m.Solve(sc)

@@ -10,7 +10,8 @@ import (
 // assignBundles is [Assign] for a job whose ranks form bundles of the given size. The ranks of a divided bundle send their
 // own gradients, so it divides the bundles that are left over after an even share only if that shortens a step's
 // computation. Workers beyond the number of bundles stay spares. parallel returns how many ranks a worker computes at once.
-func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int, parallel func(worker string) int) []ledger.Member {
+// If bundles have several parts, it divides them only into those, because a part travels as one mean.
+func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size, parts int, parallel func(worker string) int) []ledger.Member {
 	live := make(map[string]ledger.Member, len(alive))
 	for _, m := range alive {
 		live[m.Worker] = m
@@ -27,9 +28,13 @@ func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int
 	if len(alive) == 0 || absent && policy == protocol.Wait {
 		return ranks
 	}
+	unit := 1
+	if parts > 1 {
+		unit = size / parts
+	}
 	share := (len(ranks) + len(alive) - 1) / len(alive)
-	divided := dealBundles(ranks, alive, live, size, max(1, share/size))
-	whole := dealBundles(ranks, alive, live, size, (share+size-1)/size)
+	divided := dealBundles(ranks, alive, live, size, unit, max(1, share/size))
+	whole := dealBundles(ranks, alive, live, size, unit, (share+size-1)/size)
 	if batchesInTurn(divided, parallel) < batchesInTurn(whole, parallel) {
 		return divided
 	}
@@ -49,8 +54,9 @@ func batchesInTurn(ranks []ledger.Member, parallel func(worker string) int) (mos
 	return most
 }
 
-// dealBundles returns a copy of prev in which each worker has up to quota whole bundles. It divides the other bundles.
-func dealBundles(prev, alive []ledger.Member, live map[string]ledger.Member, size, quota int) []ledger.Member {
+// dealBundles returns a copy of prev in which each worker has up to quota whole bundles. It divides the other bundles
+// into runs of unit ranks.
+func dealBundles(prev, alive []ledger.Member, live map[string]ledger.Member, size, unit, quota int) []ledger.Member {
 	ranks := slices.Clone(prev)
 	bundles, owners := keptFirst(ranks, live, size, quota)
 	whole := min(len(bundles), quota*len(alive))
@@ -61,9 +67,22 @@ func dealBundles(prev, alive []ledger.Member, live map[string]ledger.Member, siz
 		}
 	}
 	// If bundles are left over, all workers have their quota, so dealing the remaining ranks evenly balances the loads.
-	divided, _ := Assign(slices.Concat(bundles[whole:]...), alive, protocol.Reassign)
+	divided := dealRuns(slices.Concat(bundles[whole:]...), alive, unit)
 	for i, bundle := range bundles[whole:] {
 		copy(bundle, divided[i*size:])
+	}
+	return ranks
+}
+
+// dealRuns is [Assign] for runs of unit consecutive ranks, each of which goes to one worker.
+func dealRuns(prev, alive []ledger.Member, unit int) (ranks []ledger.Member) {
+	var owners []ledger.Member
+	for run := range slices.Chunk(prev, unit) {
+		owners = append(owners, run[0])
+	}
+	owners, _ = Assign(owners, alive, protocol.Reassign)
+	for _, owner := range owners {
+		ranks = append(ranks, slices.Repeat([]ledger.Member{owner}, unit)...)
 	}
 	return ranks
 }

@@ -34,8 +34,8 @@ func TestBundleIsDividedOnlyToSaveTime(t *testing.T) {
 		{2, 2, []int{2, 2, 4}},
 	} {
 		all, left := lettered("abcd"), lettered("acd")
-		calm := assignBundles(make([]ledger.Member, 4*c.size), all, protocol.Reassign, c.size, each(c.processes))
-		ranks := assignBundles(calm, left, protocol.Reassign, c.size, each(c.processes))
+		calm := assignBundles(make([]ledger.Member, 4*c.size), all, protocol.Reassign, c.size, 1, each(c.processes))
+		ranks := assignBundles(calm, left, protocol.Reassign, c.size, 1, each(c.processes))
 		load := map[ledger.Member]int{}
 		for r, m := range ranks {
 			if load[m]++; calm[r].Worker != "b" && m != calm[r] {
@@ -45,7 +45,7 @@ func TestBundleIsDividedOnlyToSaveTime(t *testing.T) {
 		if got := slices.Sorted(maps.Values(load)); !slices.Equal(got, c.loads) {
 			t.Errorf("%+v: the workers have %v ranks", c, got)
 		}
-		if back := assignBundles(ranks, all, protocol.Reassign, c.size, each(c.processes)); !slices.Equal(back, calm) {
+		if back := assignBundles(ranks, all, protocol.Reassign, c.size, 1, each(c.processes)); !slices.Equal(back, calm) {
 			t.Errorf("%+v: after the return, the ranks are %v", c, back)
 		}
 	}
@@ -78,7 +78,7 @@ func TestAssignBundles(t *testing.T) {
 		{"a spare takes a lost bundle", "aaabbb", "bc", "cccbbb", protocol.Reassign},
 		{"the job waits", "aaabbb", "bc", "aaabbb", protocol.Wait},
 	} {
-		got := assignBundles(lettered(c.prev), lettered(c.alive), c.policy, 3, each(1))
+		got := assignBundles(lettered(c.prev), lettered(c.alive), c.policy, 3, 1, each(1))
 		if !slices.Equal(got, lettered(c.want)) {
 			t.Errorf("%s: got %v, want %s", c.what, got, c.want)
 		}
@@ -91,7 +91,7 @@ func TestAssignBundlesProperties(t *testing.T) {
 		ranks := make([]ledger.Member, size*bundles)
 		for range 6 {
 			alive := drawAlive(t, "alive")
-			if ranks = assignBundles(ranks, alive, protocol.Reassign, size, each(1)); len(alive) == 0 {
+			if ranks = assignBundles(ranks, alive, protocol.Reassign, size, 1, each(1)); len(alive) == 0 {
 				continue
 			}
 			if slices.ContainsFunc(ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) }) {
@@ -107,9 +107,21 @@ func TestAssignBundlesProperties(t *testing.T) {
 			if divided > bundles%len(alive) {
 				t.Fatalf("%d bundles are divided among %d workers: %v", divided, len(alive), ranks)
 			}
-			if again := assignBundles(ranks, alive, protocol.Reassign, size, each(1)); !slices.Equal(again, ranks) {
+			if again := assignBundles(ranks, alive, protocol.Reassign, size, 1, each(1)); !slices.Equal(again, ranks) {
 				t.Fatalf("ranks move without a reason from %v to %v", ranks, again)
 			}
 		}
 	})
+}
+
+func TestSurvivorsGetWholeParts(t *testing.T) {
+	all := lettered("abcd")
+	calm := assignBundles(make([]ledger.Member, 96), all, protocol.Reassign, 24, 3, each(8))
+	ranks := assignBundles(calm, lettered("acd"), protocol.Reassign, 24, 3, each(8))
+	if want := lettered("aaaaaaaaccccccccdddddddd"); !slices.Equal(ranks, slices.Concat(calm[:24], want, calm[48:])) {
+		t.Errorf("the lost bundle has gone to %v", ranks[24:48])
+	}
+	if back := assignBundles(ranks, all, protocol.Reassign, 24, 3, each(8)); !slices.Equal(back, calm) {
+		t.Errorf("after the return, the ranks are %v", back)
+	}
 }

@@ -9,7 +9,7 @@ import (
 // assign returns the job's next rank assignment after prev; see [Assign].
 func (ws *workerSet) assign(prev, alive []ledger.Member) (ranks []ledger.Member, out []bool) {
 	if ws.cfg.Bundle > 1 {
-		return assignBundles(prev, alive, ws.cfg.OnLoss, ws.cfg.Bundle, ws.parallel), nil
+		return assignBundles(prev, alive, ws.cfg.OnLoss, ws.cfg.Bundle, ws.cfg.BundleParts, ws.parallel), nil
 	}
 	return Assign(prev, alive, ws.cfg.OnLoss, ws.cfg.Needed...)
 }
