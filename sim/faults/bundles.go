@@ -25,3 +25,14 @@ func (p *Plan) drawBundles(d *dice) {
 		p.Faults.WorkerCrash = d.seconds(1, 4)
 	}
 }
+
+// drawParts sums the bundles of some plans in parts. Three bundles make two workers share the third one.
+func (p *Plan) drawParts(d *dice) {
+	if p.Bundle == 0 || !d.chance(0.4) {
+		return
+	}
+	p.Parts = p.Bundle
+	p.Bundle = 2 * p.Parts
+	p.Workers = d.pick(2, 3)
+	p.Ranks = 3 * p.Bundle
+}
