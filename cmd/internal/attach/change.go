@@ -21,6 +21,17 @@ import (
 type edit struct {
 	changes   []job.Change // relative to the job's current settings
 	described *job.Spec    // the script's settings, to be stored in [job.Amendment.Described]
+	retypes   bool         // The job has the encoding native, and the script has other bfloat16 parameters than its record.
+}
+
+func (e edit) isEmpty() bool { return len(e.changes) == 0 && !e.retypes }
+
+// String describes the edit for a message.
+func (e edit) String() string {
+	if len(e.changes) == 0 {
+		return "which parameters travel as bfloat16, because their types differ in this script"
+	}
+	return listChanges(e.changes)
 }
 
 // editOf works out which settings the parent's script wants to change in the existing job rec. spec is the script's job
@@ -60,12 +71,13 @@ func editOf(rec *job.Record, spec *job.Spec, named json.RawMessage) (e edit, kep
 
 // adopt applies the parent's settings to an existing job, as `tributary resume --set` does, and returns the record. It
 // refuses changes to fixed fields, and any change while the job has workers. Several processes may call it at once.
-func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
+func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, q *request) (*job.Record, error) {
+	named := q.Job
 	e, kept, err := editOf(rec, spec, named)
 	if err != nil {
 		return nil, err
 	}
-	e = s.addStepTimeout(e, rec)
+	e = q.addTypes(s.addStepTimeout(e, rec), rec)
 	if len(kept) > 0 {
 		s.warn(fmt.Sprintf("job %q keeps the changes that a command has made: %s", rec.Name, listChanges(kept)))
 	}
@@ -73,7 +85,7 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 		s.keepOwnStepTimeout(e, rec)
 		return rec, sameJob(rec.Spec, rec.Spec.With(e.changes), named)
 	}
-	if len(e.changes) == 0 && rec.Began == nil {
+	if e.isEmpty() && rec.Began == nil {
 		return rec, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
@@ -93,12 +105,12 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 		if e, _, err = editOf(rec, spec, named); err != nil {
 			return nil, err
 		}
-		e = s.addStepTimeout(e, rec)
+		e = q.addTypes(s.addStepTimeout(e, rec), rec)
 		switch ending := fmt.Sprint(status.Checkpoint, " ", status.Reason); {
 		case statusErr != nil || !admin.IsCurrent(&status, rec):
-		case len(e.changes) == 0 && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == admin.MadeLonger):
+		case e.isEmpty() && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == admin.MadeLonger):
 			return rec, admin.Continue(ctx, nc, rec, "")
-		case len(e.changes) == 0:
+		case e.isEmpty():
 			return rec, nil
 		case !canChange(&status, rec, e, named):
 			return rec, s.refuseEdit(&status, rec, e, named)
@@ -110,14 +122,15 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 			if err := now.Spec.Validate(); err != nil {
 				return nil, err
 			}
-			_, was, err := admin.Amend(ctx, auth, &now)
+			now.BFloat16 = q.bfloat16In(rec)
+			_, was, err := admin.AmendWith(ctx, auth, &now, admin.AmendOptions{Types: e.retypes})
 			if errors.Is(err, authority.ErrConflict) || err == nil && was == nil {
 				continue
 			}
 			if err != nil {
 				return nil, err
 			}
-			s.warn(fmt.Sprintf("job %q continues from step %d, and changes %s", name, status.Checkpoint, listChanges(e.changes)))
+			s.warn(fmt.Sprintf("job %q continues from step %d, and changes %s", name, status.Checkpoint, e))
 			if warning := now.Spec.RosterWarning(was); warning != "" {
 				s.warn(warning)
 			}
@@ -138,6 +151,9 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 
 // canChange reports whether a script may make the edit to a job with the given status.
 func canChange(s *watch.Status, rec *job.Record, e edit, named json.RawMessage) bool {
+	if len(e.changes) == 0 && (s.State == watch.Finished || s.Timeline == 0 && len(rec.BFloat16) > 0) {
+		return false // Other types neither reopen a job, nor disturb the script that has just created it.
+	}
 	if s.State == watch.Finished {
 		onlyTimeout := len(e.changes) == 1 && isStepTimeout(e.changes[0]) // A script may have finished the job early.
 		return !onlyTimeout && rec.Spec.With(e.changes).StepCount() > s.Steps

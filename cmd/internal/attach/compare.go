@@ -113,6 +113,7 @@ func equalDefaults(a, b *job.Spec) {
 	a.Embeddings, b.Embeddings = equalTableDefaults(a.Embeddings, b.Embeddings)
 	a.Replicas, b.Replicas = max(1, a.Replicas), max(1, b.Replicas)
 	a.Bundle, b.Bundle = max(1, a.Bundle), max(1, b.Bundle)
+	a.BundleParts, b.BundleParts = max(1, a.BundleParts), max(1, b.BundleParts)
 	if def, ok := aggregate.Lookup(a.Aggregate.Name()); ok && a.Aggregate.Name() == b.Aggregate.Name() {
 		a.Aggregate.By, b.Aggregate.By = a.Aggregate.Weighs(), b.Aggregate.Weighs()
 		b.Aggregate.Hyper = withEqualValues(&optim.Def{Name: def.Name, Hypers: def.Hypers}, a.Aggregate.Hyper, b.Aggregate.Hyper, nil, nil)

@@ -21,6 +21,7 @@ type Machines struct {
 	Count     int `json:"count"`     // machines that train
 	Processes int `json:"processes"` // scripts on this machine
 	Bundle    int `json:"bundle"`    // ranks of this machine
+	Batches   int `json:"batches"`   // ranks of each script, from --bundle
 	Ranks     int `json:"ranks"`     // ranks of a new job whose script sets none
 	Place
 }
@@ -121,6 +122,22 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	return &s
 }
 
+// bundleParts returns the number of parts into which a new job cuts the bundle of a machine, so that the other machines
+// can share it. Each part has equally many batches of every process. It prefers at most one part for each survivor.
+func (m Machines) bundleParts() int {
+	survivors := m.Count - 1
+	if survivors < 2 || m.Bundle <= survivors || m.Batches < 2 || m.Bundle%m.Batches != 0 {
+		return 1
+	}
+	parts := 1
+	for n := 2; n <= m.Batches && n < m.Bundle && (n <= survivors || parts == 1); n++ {
+		if m.Batches%n == 0 {
+			parts = n
+		}
+	}
+	return parts
+}
+
 // warnOfUntimedCheckpoints warns if a new job lacks the checkpoint after five minutes that other jobs of --machines get.
 func (m Machines) warnOfUntimedCheckpoints(s *job.Spec, q *request, warn func(string)) {
 	if m.Count == 0 || s.Kind().HasRounds() || s.CanCheckpointAnyStep() || q.namesCheckpoints() {
@@ -145,15 +162,20 @@ func (m Machines) chunks(tensors []layout.Tensor) int {
 	return min(perMachine*m.Count, l.Chunks(), ledger.MaxShards)
 }
 
-// names reports whether the script has set the job's field with the given path.
-func (q *request) names(path ...string) bool {
-	value := q.Job
-	for _, key := range path {
-		var fields map[string]json.RawMessage
-		_ = json.Unmarshal(value, &fields) // A value that is not a section has no fields.
-		value = fields[key]
+// names reports whether the script has set the job's field with the given path, or a field within it.
+func (q *request) names(path ...string) bool { return hasField(q.Job, strings.Join(path, ".")+".") }
+
+// hasField implements [request.names] for a path that ends with a dot. The keys of section may have dots too.
+func hasField(section json.RawMessage, path string) bool {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(section, &fields) // A value that is not a section has no fields.
+	for key, value := range fields {
+		rest, within := strings.CutPrefix(path, key+".")
+		if strings.HasPrefix(key+".", path) || within && hasField(value, rest) {
+			return true
+		}
 	}
-	return value != nil
+	return false
 }
 
 // namesField is like [request.names] for a path with dots.

@@ -30,7 +30,7 @@ func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error)
 	rec, made, err := p.find(ctx, described.Spec, q)
 	if err == nil && !made {
 		described.Spec.Federated.Config = described.Spec.WithDefaultsOf(rec.Spec).Federated.Config
-		_, err = p.adopt(ctx, rec, withStoredDefaults(described.Spec, rec, q.Job), q.Job)
+		_, err = p.adopt(ctx, rec, withStoredDefaults(described.Spec, rec, q.Job), q)
 	}
 	return reply{opened: &opened{Made: made}}, err
 }

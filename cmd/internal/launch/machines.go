@@ -68,7 +68,7 @@ func (c *Cmd) machines() attach.Machines {
 		return attach.Machines{}
 	}
 	return attach.Machines{Count: c.trainers, Processes: c.Nproc, Bundle: cmp.Or(c.machineRanks, c.localRanks()), Ranks: c.Ranks,
-		Place: c.place}
+		Batches: c.Bundle, Place: c.place}
 }
 
 // bundleVariable returns the value of TRIBUTARY_BUNDLE. With --machines, the worker that creates a job chooses.
