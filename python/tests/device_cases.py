@@ -14,6 +14,7 @@ Y = (X[:, :3].sum(1) > 0).long()
 DATA = torch.utils.data.TensorDataset(X, Y)
 JOBS = (f"device-{i}" for i in itertools.count())
 CASES = {}
+NATIVE = {"encoding": "native", "chunk": 16}
 
 
 def case(function):
@@ -83,6 +84,24 @@ def epochs_with_batch_norm_and_a_loader_process(device):
 def half_precision_weights(device):
     model = network(device).bfloat16()
     return train(model, wrap(model))
+
+
+@case
+def half_precision_in_its_own_type(device):
+    model = network(device).bfloat16()
+    return train(model, wrap(model, overlap=True, settings=NATIVE))
+
+
+@case
+def half_precision_in_bundles(device):
+    model = network(device).bfloat16()
+    return train(model, wrap(model, ranks=4, settings={**NATIVE, "bundle": 4, "bundle_parts": 2}))
+
+
+@case
+def half_precision_with_the_optimizer_in_the_worker(device):
+    model = network(device).bfloat16()
+    return train(model, wrap(model, rule="external", settings={**NATIVE, "bundle": 2}))
 
 
 @case

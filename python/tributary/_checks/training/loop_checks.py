@@ -10,6 +10,7 @@ from ..._loop.tensors import ModelTensors
 from .backward_steps import BackwardSteps
 from .changes import Changes
 from .check import Check
+from .conversions import Conversions
 from .drill import Drill
 from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
@@ -48,6 +49,7 @@ class LoopChecks(Check):
             self.drill,
             RepeatCheck(member, description, notes.untrained, self.drill.steps),
             Changes(member, tensors),
+            Conversions(member, tensors.named_parameters),
             OtherWorkers(member, notes),
             Mixing(member, tensors, description.options["settings"]),
             Outsiders(member, tensors.all),

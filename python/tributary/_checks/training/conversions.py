@@ -1,0 +1,25 @@
+"""Notices that a script converts bfloat16 parameters after it has made the optimizer."""
+
+import torch
+
+from ..._loop.member import Member
+from ...model import Named
+from .check import Check
+
+CONVERTED_PROTOCOL = 13  # Older workers know no job that rounds these parameters.
+
+
+class Conversions(Check):
+    """Tells the worker, which must stop pulling rounded values if the job has the encoding `native`."""
+
+    def __init__(self, member: Member, parameters: Named) -> None:
+        self._member = member
+        self._narrow: Named = {}
+        if member.session is not None and member.worker.protocol >= CONVERTED_PROTOCOL:
+            self._narrow = {name: p for name, p in parameters.items() if p.dtype == torch.bfloat16}
+
+    def sending(self) -> None:
+        converted = next((name for name, p in self._narrow.items() if p.dtype != torch.bfloat16), None)
+        if converted is not None:
+            self._narrow = {}
+            self._member.worker.ask("converted", name=converted)
