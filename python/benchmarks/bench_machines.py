@@ -36,10 +36,20 @@ class Setting:
     mbit: float = 60
     parameters: int = 4 << 20
     computes: bool = False
+    bfloat16: bool = False  # DDP then has one process per machine, like an all-reduce that first sums within each.
+
+    @property
+    def model_bytes(self) -> int:
+        return (2 if self.bfloat16 else 4) * self.parameters
 
     @property
     def backward(self) -> float:
-        """The seconds of a backward pass, which are those of a ring's bytes on a link."""
+        """The seconds of a backward pass, which are those of a ring's bytes on a link.
+
+        In bfloat16 they are a third of that, as with 10⁹ parameters on 32 GPUs and links of 25 Gbit/s.
+        """
+        if self.bfloat16:
+            return testbed.transfer_time(2 * self.model_bytes * (1 - 1 / self.machines), self.mbit) / 3
         ranks = self.machines * self.processes
         return testbed.transfer_time(8 * self.parameters * (ranks - 1) / ranks, self.mbit) if self.computes else 0
 
@@ -66,7 +76,12 @@ ADAMW = {"rule": "adamw"}
 # The scripts run torch's AdamW. These rows last longer than the others, and would include a timed checkpoint.
 EXTERNAL = {"rule": "external", "settings": {"checkpoint": {"every": 100}}}
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
+BFLOAT16 = Setting(4, 2, computes=True, bfloat16=True)
+UNTIMED = {"bfloat16": True, "settings": EXTERNAL["settings"]}
 ROWS = {
+    "bf16:default": Row(BFLOAT16, options=UNTIMED, steps=10),
+    "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=10),
+    "bf16:external": Row(BFLOAT16, options={**UNTIMED, "rule": "external"}, steps=10),
     "4x4": Row(Setting(4, 4)),
     "4x4+4": Row(Setting(4, 4), spares=4),
     "4x1+4": Row(Setting(4, 1), spares=4),
@@ -96,7 +111,7 @@ ROWS = {
 @dataclasses.dataclass
 class Trial:
     seconds: float  # of a step, on average
-    busiest: float  # the most float32 models that one machine has sent, or received, in a step
+    busiest: float  # the most models that one machine has sent, or received, in a step
     cpu: list[float]  # by machine: the seconds for each gigabyte that it has sent or received
     step_cpu: float  # the seconds for a step on an average machine
     memory: list[int]  # by machine
@@ -131,7 +146,7 @@ class Meter:
         moved = [(b[0] - a[0], b[1] - a[1]) for a, b in zip(*traffic)]
         return Trial(
             seconds=(times[1] - times[0]) / steps,
-            busiest=max(map(max, moved)) / steps / (4 * setting.parameters),
+            busiest=max(map(max, moved)) / steps / setting.model_bytes,
             cpu=[1e9 * (cpu[1][m] - cpu[0][m]) / max(1, sum(moved[m])) for m in machines],
             step_cpu=mean(cpu[1][m] - cpu[0][m] for m in machines) / steps,
             memory=[0 if setting.mbit else switch.memory(m) for m in machines],
@@ -141,13 +156,16 @@ class Meter:
 def run_ddp(setting: Setting) -> Trial:
     import torch._dynamo  # noqa: F401 (The forked processes share this import.)
 
-    ranks = setting.machines * setting.processes
+    processes = 1 if setting.bfloat16 else setting.processes
+    ranks = setting.machines * processes
     with Switch(setting.machines, setting.mbit) as switch:
         meter = Meter(switch)
 
         def train(rank: int) -> None:
-            switch.move_to(rank // setting.processes)
-            if setting.mbit:
+            switch.move_to(rank // processes)
+            if setting.bfloat16:
+                machines_script.train_ddp(switch.folder, setting.parameters, setting.backward, rank, ranks, True)
+            elif setting.mbit:
                 machines_script.train_ddp(switch.folder, setting.parameters, setting.backward, rank, ranks)
             else:
                 machines_script.only_reduce(switch.folder, setting.parameters, rank, ranks)

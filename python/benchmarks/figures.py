@@ -3,7 +3,8 @@
     python python/benchmarks/figures.py [--trial] [ROW ...]
 
 Each finished turn is kept in runs/, so the same command continues after an interruption or a failed row, as long as
-the code is the same. If rows are named, only those are repeated. The data file changes only when all rows are complete.
+the code is the same. If rows are named, only those are repeated, and the others keep their published values. The data
+file changes only when all rows are complete.
 """
 
 from __future__ import annotations
@@ -198,6 +199,17 @@ def measure(row: Row, progress: Progress, wait: Callable[[], float]) -> None:
         progress.add(row, settings, run)
 
 
+def published_rows(target: Path, rows: list[Row]) -> dict[str, dict]:
+    """Returns the data file's results for these rows and their commands. Each names the system that measured it."""
+    try:
+        system = json.loads(target.read_text())
+    except (FileNotFoundError, ValueError):
+        return {}
+    kept = system.pop("rows")
+    same = [row.name for row in rows if kept.get(row.name, {}).get("command") == row.command]
+    return {name: {"system": system, **kept[name]} for name in same}
+
+
 def run(rows: list[Row], again: list[str], progress: Progress, wait: Callable[[], float], target: Path) -> None:
     """Measures the rows named in `again`, or else all that are incomplete. It writes the target if none is missing."""
     chosen = [row for row in rows if not again or row.name in again]
@@ -210,9 +222,11 @@ def run(rows: list[Row], again: list[str], progress: Progress, wait: Callable[[]
             measure(row, progress, wait)
         except RowFailed as failure:
             print(f"figures: the row {row.name} has failed: {failure}", file=sys.stderr, flush=True)
-    if missing := [row.name for row in rows if progress.turns(row) < row.turns]:
+    results = published_rows(target, [row for row in rows if row not in chosen])
+    results.update({row.name: progress.data["rows"][row.name] for row in rows if progress.turns(row) >= row.turns})
+    if missing := [row.name for row in rows if row.name not in results]:
         sys.exit(f"figures: {target} is unchanged, because {', '.join(missing)} did not finish; make figures continues")
-    write_json(target, {**progress.data, "rows": {row.name: progress.data["rows"][row.name] for row in rows}})
+    write_json(target, {**progress.data, "rows": {row.name: results[row.name] for row in rows}})
     print(f"figures: wrote {target}")
 
 

@@ -59,6 +59,7 @@ def memory(millions: int, seconds: int) -> Row:
 
 ROWS = [
     losses("default", "replicas", "bundle", "torchrun-30s"),
+    machines("bf16:default", "bf16:clip", "bf16:external", turns=2, seconds=240),
     machines("4x4", "4x4+4", turns=2, seconds=140),
     machines("overlap", "clip", turns=2, seconds=190),
     machines("external:overlap", "external:clip", turns=2, seconds=210),

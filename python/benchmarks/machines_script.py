@@ -18,13 +18,13 @@ def begin_step(folder: Path) -> None:
     (folder / "steps").write_text("\n")
 
 
-def sleeping_model(parameters: int, backward: float) -> Any:
+def sleeping_model(parameters: int, backward: float, bfloat16: bool = False) -> Any:
     """Returns a model whose backward pass sleeps for the given seconds, and whose forward pass for half as long."""
     import torch
     from bench_links import SleepingLayer
 
     torch.seed()
-    noise = torch.randn(parameters // LAYERS)
+    noise = torch.randn(parameters // LAYERS, dtype=torch.bfloat16 if bfloat16 else torch.float32)
 
     class Model(torch.nn.Module):
         def __init__(self) -> None:
@@ -40,16 +40,16 @@ def sleeping_model(parameters: int, backward: float) -> Any:
     return Model()
 
 
-def train_ddp(folder: Path, parameters: int, backward: float, rank: int, ranks: int) -> None:
+def train_ddp(folder: Path, parameters: int, backward: float, rank: int, ranks: int, bfloat16: bool = False) -> None:
     """Has a bucket for each layer. It neither clips nor updates, which would only measure the shared processors."""
     import torch
 
     torch.distributed.init_process_group("gloo", f"file://{folder}/store", world_size=ranks, rank=rank)
     model = torch.nn.parallel.DistributedDataParallel(
-        sleeping_model(parameters, backward),
+        sleeping_model(parameters, backward, bfloat16),
         init_sync=False,
         gradient_as_bucket_view=True,
-        bucket_cap_mb=max(1, 4 * parameters // LAYERS >> 20),
+        bucket_cap_mb=2 * parameters / LAYERS / 2**20 if bfloat16 else max(1, 4 * parameters // LAYERS >> 20),
     )
     while True:
         if rank == 0:
@@ -71,9 +71,10 @@ def only_reduce(folder: Path, parameters: int, rank: int, ranks: int) -> None:
 
 
 def train_with_overlap(folder: Path, parameters: int, backward: float, options: dict) -> None:
-    model = sleeping_model(parameters, backward)
+    bfloat16 = options.pop("bfloat16", False)
+    model = sleeping_model(parameters, backward, bfloat16)
     optimizer: Any
-    if options.get("rule") == "external":
+    if bfloat16 or options.get("rule") == "external":
         import torch
 
         optimizer = tributary.wrap(model, torch.optim.AdamW(model.parameters()), "job", steps=JOB["steps"], **options)

@@ -105,6 +105,13 @@ class Driver(unittest.TestCase):
         self.measure(tree="another")
         self.assertEqual(self.counts(), [6, 6])
 
+    def test_other_rows_keep_their_values_and_their_system(self):
+        self.measure()
+        self.measure("b", tree="another")
+        rows = json.loads(self.target.read_text())["rows"]
+        self.assertEqual((self.counts(), len(rows["a"]["runs"]), rows["a"]["system"]["version"]), ([2, 4], 2, "1.2.3"))
+        self.assertNotIn("system", rows["b"])
+
     def test_fingerprint(self):
         subprocess.run(["git", "init", "-q", self.folder], check=True)
         before = figures.fingerprint(self.folder)
