@@ -364,6 +364,15 @@ func (r *Runner[T]) Params() []T {
 	return out
 }
 
+// SetParams overwrites the parameters with w, of length P, between two steps.
+func (r *Runner[T]) SetParams(w []T) {
+	checkLen(r.l.P, len(w))
+	for _, p := range r.shards {
+		copy(p.w, w[p.Lo:p.Hi])
+		copy(p.hand, p.w)
+	}
+}
+
 // Slot returns a copy of an element slot, or nil if there is none.
 func (r *Runner[T]) Slot(name string) []T {
 	for si, sl := range r.spec.Slots {

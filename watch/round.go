@@ -29,6 +29,10 @@ type Round struct {
 	ClientSums map[string][]float64 `json:"client_sums,omitempty"`
 	// PartialSums describes those sums that lack some of the clients that were counted.
 	PartialSums []PartialSum `json:"partial_sums,omitempty"`
+	// EvaluatedBy names the sites of run_server whose evaluation has counted.
+	EvaluatedBy []string `json:"evaluated_by,omitempty"`
+	// Amendments describes the changes of settings and sites that a resumed study has made before this round.
+	Amendments []string `json:"amendments,omitempty"`
 	// Unsummed names the metrics that have no sum, because the clients reported tables with different rows.
 	Unsummed []string        `json:"unsummed,omitempty"`
 	Privacy  *privacy.Report `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
@@ -97,6 +101,7 @@ type Apart struct {
 // Drawn describes a client that was sampled for a round, and its outcome.
 type Drawn struct {
 	Client   int     `json:"client"`
+	Site     string  `json:"site,omitempty"`  // the name of a site of run_server
 	Asked    uint64  `json:"asked,omitempty"` // the round that sampled it, if that was an earlier one
 	Took     float64 `json:"took,omitempty"`  // seconds, once it is done
 	Examples int     `json:"examples"`

@@ -58,6 +58,9 @@ type clock struct {
 	now     time.Duration
 	comes   []coming      // the pending arrivals, indexed like the open round's list of clients
 	privacy *privacy.Plan // nil unless the job is private
+	cohorts round.Cohorts
+	absent  map[int]bool
+	invited int // the number of clients that a round invites
 	// choose, if set, selects the clients that train in the round at a step. The argument try counts the round's
 	// retries.
 	choose func(step, try uint64) (round.Choice, error)
@@ -73,10 +76,24 @@ type coming struct {
 }
 
 func newClock(s *job.Spec, who latency) *clock {
-	c := &clock{who: who, comes: make([]coming, s.Places())}
-	c.privacy, _ = s.PrivacyPlan() // This cannot fail, because compiling the job has validated its settings.
-	c.members = round.NewMembers(s.StragglerPolicy(), s.Cohorts(), s.Places(), &c.led, nil, 0)
+	c := &clock{who: who}
+	c.enter(period{Spec: s})
 	return c
+}
+
+// enter makes the next rounds follow the settings and the clients of a period.
+func (c *clock) enter(p period) {
+	s := p.Spec
+	c.privacy, _ = s.PrivacyPlan() // This cannot fail, because compiling the job has validated its settings.
+	c.absent = p.Absent
+	c.invited = p.present().Places()
+	if s.Cohorts() == c.cohorts {
+		return
+	}
+	// Only a run whose rounds wait for all clients can get more of them, so no late client is forgotten here.
+	c.cohorts = s.Cohorts()
+	c.comes = make([]coming, s.Places())
+	c.members = round.NewMembers(s.StragglerPolicy(), c.cohorts, s.Places(), &c.led, nil, c.now)
 }
 
 // next opens the next round and runs it in virtual time. It retries a round that fails, until the round commits or the
@@ -127,7 +144,7 @@ func (c *clock) opening(choice round.Choice) *ledger.Decision {
 	} else if choice != nil {
 		d = c.members.ChosenOpening(choice)
 	} else {
-		d = c.members.Opening()
+		d = c.members.OpeningWithout(c.absent, c.invited, c.invited)
 	}
 	for place, client := range d.Round.Clients {
 		d.Ranks = append(d.Ranks, ledger.Member{Worker: server, Incarnation: 1})

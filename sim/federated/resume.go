@@ -38,6 +38,7 @@ func (f *federation) save() {
 	if f.journal.dir == "" {
 		return
 	}
+	f.saved = f.done
 	var all []snapshot.Section
 	f.carried(func(name string, x []float32) { all = append(all, snapshot.Section{Name: name, F32: x}) },
 		func(name string, x []float64) { all = append(all, snapshot.Section{Name: name, F64: slices.Clone(x)}) })
@@ -46,6 +47,21 @@ func (f *federation) save() {
 	}
 	round := f.done
 	f.journal.writes.start(func() error { return f.writeSave(round, all) })
+}
+
+// saveNew is like save, but does nothing unless a round has completed since the latest save.
+func (f *federation) saveNew() {
+	if f.done > f.saved {
+		f.save()
+	}
+}
+
+// saveCustom saves a [Custom] run that ends between two rounds. The user may resume it with other settings or sites,
+// which must not apply to the completed rounds.
+func (f *federation) saveCustom() {
+	if f.custom != nil {
+		f.saveNew()
+	}
 }
 
 // writeSave saves the server's sections and the clients' states after a round.
@@ -101,8 +117,9 @@ func (f *federation) resume(before func(*watch.Round) error) error {
 		copy(f.states.at, j.state[clientsSection].Raw)
 		copy(f.states.saved, f.states.at)
 	}
+	f.growMean(j.from.Periods.last().Spec.Federated.Clients)
 	for j.state = nil; f.done < j.from.Round; f.done++ {
-		if _, err := f.next(); err != nil {
+		if _, err := f.decideNext(); err != nil {
 			return err
 		}
 	}

@@ -23,7 +23,7 @@ type states struct {
 	saved  []byte       // a copy of the field at, taken when the run was last saved
 }
 
-// statesFile holds the clients' states. It is in a run's folder until the run has finished.
+// statesFile holds the clients' states. It is in the folder of a run that can resume.
 const statesFile = "clients.state"
 
 // copyBytes is how much of a vector is read at a time.
