@@ -99,6 +99,8 @@ class Rounds(Served):
         job = {"strategy": "FedAdam", "evaluate": evaluate, "federated": {"fraction_evaluate": 1, "min_available_nodes": 2}}
         sites = self.sites(Regression(0), Regression(1))
         result, wanted = self.serve(Regression(0), 3, **job), self.simulate(Regression, 3, **job)
+        for one in result.rounds:
+            self.assertEqual((one.pop("evaluated_by"), [c.pop("site") for c in one["clients"]]), (NAMES, NAMES))
         self.assertEqual((result.digest, result.rounds), (wanted.digest, wanted.rounds))
         self.finish(sites, result)
         self.assertEqual(self.serve(Regression(0), 3, resume=True, **job).digest, wanted.digest)  # No site is awaited.

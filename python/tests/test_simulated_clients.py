@@ -336,6 +336,10 @@ class Study(InFolder):
         with self.assertRaisesRegex(tributary.Invalid, "result in run is damaged"):
             tributary.simulate(Regression, **job)
         model.unlink()
+        with warnings():
+            self.assertEqual(tributary.simulate(Regression, **job).digest, first.digest)  # The final state has the model.
+        model.unlink()
+        pathlib.Path("run/run.state").unlink()
         with self.assertRaisesRegex(tributary.Invalid, "neither its result nor run.state"):
             tributary.simulate(Regression, **job)
 

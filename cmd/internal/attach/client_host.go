@@ -2,8 +2,10 @@ package attach
 
 import (
 	"context"
+	"errors"
 
 	"tributary/sim/federated"
+	"tributary/watch"
 )
 
 // clientHost is where the clients of a run compute: in the parent ([parentHost]), or at real sites ([siteServer]). Its
@@ -12,9 +14,14 @@ type clientHost interface {
 	// admit returns an error if the host cannot run the job. The run has no folder yet.
 	admit(ctx context.Context, c *federated.Custom) error
 	// enter is called once the run has locked its folder, also if it has finished before.
-	enter(dir string) error
+	enter(s *study) error
 	// openLanes returns the lanes for a model with the given number of parameters.
 	openLanes(states *simulatedStates, params int) ([]federated.Lane, error)
+	// noteRound takes each round of the run, also those of earlier processes.
+	noteRound(*watch.Round)
+	// leave is called before the run unlocks the folder that it has entered. If err is nil, the final parameters are in
+	// shared memory. leave returns the run's error.
+	leave(err error) error
 }
 
 // parentHost runs the clients of a simulation in the parent, which takes count calls at a time.
@@ -31,7 +38,7 @@ func (h *parentHost) admit(context.Context, *federated.Custom) error {
 	return nil
 }
 
-func (h *parentHost) enter(dir string) error { return refuseServedRun(dir) }
+func (h *parentHost) enter(s *study) error { return refuseServedRun(s.dir) }
 
 func (h *parentHost) openLanes(states *simulatedStates, params int) (_ []federated.Lane, err error) {
 	h.parent.states = states
@@ -42,9 +49,11 @@ func (h *parentHost) openLanes(states *simulatedStates, params int) (_ []federat
 	return h.lanes.list(), nil
 }
 
-func (h *parentHost) close() error {
+func (h *parentHost) noteRound(*watch.Round) {}
+
+func (h *parentHost) leave(err error) error {
 	if h.lanes == nil {
-		return nil
+		return err
 	}
-	return h.lanes.close()
+	return errors.Join(err, h.lanes.close())
 }

@@ -26,7 +26,7 @@ type remoteSites struct {
 	params int
 	// collects is true if the hook aggregate needs each site's result.
 	collects bool
-	// calls ends all calls when one of them has ended the run. Otherwise the round would wait for the absent sites first.
+	// calls ends all calls when one of them has ended the run. Otherwise the round would wait for the unreachable sites first.
 	calls context.Context
 	fail  context.CancelCauseFunc
 
@@ -215,7 +215,7 @@ func (l *remoteLane) terms(c call) *replyTerms {
 
 // parcel returns the parts of a call.
 func (l *remoteLane) parcel(c call, states remoteStates, params []float32) (parts []pieces.Value, err error) {
-	head := remoteCall{Method: c.Method, Round: c.Round, States: states}
+	head := remoteCall{Method: c.Method, Round: c.Round, States: states, Timeout: &l.sites.parent.spec.Timeouts.Step}
 	if head.Config, err = json.Marshal(c.Config); err != nil {
 		return nil, err
 	}

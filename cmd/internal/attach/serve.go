@@ -19,6 +19,7 @@ import (
 	"tributary/internal/pieces"
 	"tributary/job"
 	"tributary/sim/federated"
+	"tributary/watch"
 )
 
 // serveSites runs a simulation whose clients are real sites, and then offers them the final parameters.
@@ -28,14 +29,8 @@ func (p *parent) serveSites(ctx context.Context, q *request) (r reply, err error
 	}
 	s := &siteServer{remoteSites: remoteSites{parent: p, names: q.Sites, collects: slices.Contains(q.Hooks, "aggregate")}, request: q}
 	s.calls, s.fail = context.WithCancelCause(ctx)
-	defer s.close()
-	r, err = p.runCustom(ctx, q, s)
-	if cause := context.Cause(s.calls); err != nil && cause != nil {
-		return r, cause // The other lanes only repeat it.
-	} else if err != nil {
-		return r, err
-	}
-	return r, s.offerFinal()
+	defer s.fail(nil)
+	return p.runCustom(ctx, q, s)
 }
 
 func checkSiteNames(names []string) error {
@@ -58,17 +53,20 @@ func checkSiteNames(names []string) error {
 // siteServer makes the parent the server of real sites. It implements [clientHost].
 type siteServer struct {
 	remoteSites
-	request  *request
-	greeting []byte
-	run      *servedRun
-	reporter sync.WaitGroup
+	request   *request
+	greeting  []byte
+	run       *servedRun
+	reporter  *siteReporter
+	reporting sync.WaitGroup
 }
 
 // admit implements [clientHost].
 func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error) {
 	spec := c.Record.Spec
-	if err := checkServable(spec, len(s.names)); err != nil {
-		return errUsage.wrap(err)
+	if o := s.request.Simulation; o.Resume && o.Dir != "" { // Otherwise a missing site would show only as another field.
+		if _, err := readServedRun(o.Dir, s.names); err != nil {
+			return err
+		}
 	}
 	if err := checkCorrects(spec, s.request); err != nil {
 		return err
@@ -87,19 +85,6 @@ func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error)
 		return err
 	}
 	return s.claim(ctx, spec.Name)
-}
-
-// checkServable returns an error unless a script can be the server of the job for that number of sites.
-func checkServable(spec *job.Spec, sites int) error {
-	switch f := &spec.Federated; {
-	case !spec.IsFederated() || spec.IsPrivate() || spec.HasSecureSum() || f.Latency != (job.Latency{}):
-		return errors.New("run_server takes no job with decentralized, privacy, secure_sum or federated.latency")
-	case spec.Closing.Impatient() || f.Invite > 1:
-		return errors.New("strategy: it commits rounds without the slow sites, and run_server waits for every invited site: use tributary.submit, or another strategy")
-	case f.Clients != sites:
-		return fmt.Errorf("federated.clients is %d, and sites has %d names: leave that field out", f.Clients, sites)
-	}
-	return nil
 }
 
 // claim reserves the job's name while the run makes calls, unless a stored job or another script has it.
@@ -127,17 +112,27 @@ func nameServed(name string) error {
 }
 
 // enter implements [clientHost].
-func (s *siteServer) enter(dir string) (err error) {
-	if s.run, err = openServedRun(dir, s.names); err != nil {
+func (s *siteServer) enter(folder *study) (err error) {
+	if s.run, err = readServedRun(folder.dir, s.names); err != nil {
+		return err
+	}
+	s.run.Sites = s.names
+	if !folder.isComplete() {
+		s.run.Delivered = nil
+	}
+	if err := s.run.save(); err != nil {
 		return err
 	}
 	p := s.parent
 	s.hub, err = sitelink.Listen(sitelink.HubOptions{Conn: p.Control, Job: p.spec.Name, Run: s.run.ID, Sites: s.names,
-		Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker)})
-	if err == nil {
-		s.reporter.Go(func() { s.hub.Report(s.calls, p.waiting) })
+		Absent: s.request.Absent, Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker)})
+	if err != nil {
+		return err
 	}
-	return err
+	s.reporter = newSiteReporter(p, folder.dir)
+	s.reporter.report(s.hub.News()) // This replaces the waits of a script that was killed.
+	s.reporting.Go(func() { s.hub.Report(s.calls, s.reporter.report) })
+	return nil
 }
 
 // openLanes implements [clientHost]. With a lane for each site, no call waits for another one.
@@ -149,19 +144,29 @@ func (s *siteServer) openLanes(states *simulatedStates, _ int) (lanes []federate
 	return lanes, nil
 }
 
-func (s *siteServer) close() {
-	s.fail(nil)
-	s.reporter.Wait()
-	if s.hub != nil {
-		_ = s.hub.Close() // It fails only if the connection has ended.
+// noteRound implements [clientHost].
+func (s *siteServer) noteRound(x *watch.Round) { s.reporter.noteRound(x, s.names) }
+
+// leave implements [clientHost].
+func (s *siteServer) leave(err error) error {
+	if err == nil {
+		s.reporter.noteEnd()
+		err = s.offerFinal()
+	} else if cause := context.Cause(s.calls); cause != nil {
+		err = cause // The other lanes only repeat it.
 	}
+	s.fail(nil)
+	s.reporting.Wait()
+	s.reporter.report(s.hub.News())
+	_ = s.hub.Close() // It fails only if the connection has ended.
+	return err
 }
 
 // finalPatience limits the time that a connected site has for fetching the final parameters.
 const finalPatience = 10 * time.Minute
 
-// offerFinal sends the parameters in shared memory to the sites that lack them. It waits for an absent site for
-// timeouts.worker, and warns of the sites that it has not reached.
+// offerFinal sends the parameters in shared memory to the sites that lack them and are not absent. It waits for an
+// unreachable site for timeouts.worker, and warns of the sites that it has not reached.
 func (s *siteServer) offerFinal() error {
 	params := make([]float32, s.params)
 	if err := s.parent.readParams(params); err != nil {
@@ -176,7 +181,7 @@ func (s *siteServer) offerFinal() error {
 	parts[modelPart] = pieces.NewValue(raw(params))
 	var lacking []int
 	for number, name := range s.names {
-		if !slices.Contains(s.run.Delivered, name) {
+		if !slices.Contains(s.run.Delivered, name) && !slices.Contains(s.request.Absent, name) {
 			lacking = append(lacking, number)
 		}
 	}

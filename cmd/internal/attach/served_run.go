@@ -32,8 +32,9 @@ type servedRun struct {
 	path string
 }
 
-// openServedRun reads the file of the run in dir, or writes it if the run has not begun.
-func openServedRun(dir string, sites []string) (*servedRun, error) {
+// readServedRun reads the file of the run in dir, and checks that the run can continue with the given sites. It returns
+// a new value if the run has not begun.
+func readServedRun(dir string, sites []string) (*servedRun, error) {
 	path, err := filepath.Abs(filepath.Join(dir, sitesFile))
 	if err != nil {
 		return nil, err
@@ -47,8 +48,7 @@ func openServedRun(dir string, sites []string) (*servedRun, error) {
 	case missing:
 		r.Format = sitesFormat
 		r.ID = rand.Uint64() | 1
-		r.Sites = sites
-		return r, r.save()
+		return r, nil
 	case err != nil:
 		return nil, err
 	}
@@ -57,8 +57,8 @@ func openServedRun(dir string, sites []string) (*servedRun, error) {
 		return nil, fmt.Errorf("%s was written by a newer version: upgrade tributary", path)
 	case err != nil || r.ID == 0:
 		return nil, errUsage.errorf("%s is damaged, and the sites' states depend on it: restore it from a copy, or choose another dir=", path)
-	case !slices.Equal(r.Sites, sites):
-		return nil, errUsage.errorf("the run in %s has the sites %.200s: pass the same ones in that order, or choose another dir=", dir, strings.Join(r.Sites, ", "))
+	case !slices.Equal(r.Sites, sites[:min(len(sites), len(r.Sites))]):
+		return nil, errUsage.errorf("the run in %s has the sites %.200s: keep them in that order, append new ones, and list those that have withdrawn in absent=", dir, strings.Join(r.Sites, ", "))
 	}
 	return r, nil
 }

@@ -14,6 +14,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/worker"
 )
 
 // servedSite answers the calls of a script that is the job's server. The user's code runs in the parent.
@@ -40,7 +41,7 @@ func (p *parent) joinScript(ctx context.Context, q *request) (err error) {
 		return linkError(q.Name, err)
 	}
 	s := &servedSite{parent: p, link: link}
-	defer func() { err = errors.Join(err, s.close()) }()
+	defer func() { err = errors.Join(err, s.close(err)) }()
 	if err := s.open(ctx, q, text); err != nil {
 		return fmt.Errorf("job %q: %w", q.Name, err)
 	}
@@ -100,8 +101,13 @@ func (s *servedSite) open(ctx context.Context, q *request, text []byte) error {
 	return err
 }
 
-func (s *servedSite) close() error {
-	err := s.link.Close() // It must be first, because the link reads replies from the lane's memory.
+// close tells the script the cause if the parent has ended the site with the error ended.
+func (s *servedSite) close(ended error) error {
+	var cause string
+	if failed := (*worker.SiteError)(nil); errors.As(ended, &failed) {
+		cause = failed.Reason
+	}
+	err := s.link.CloseFor(cause) // It must be first, because the link reads replies from the lane's memory.
 	if s.lanes != nil {
 		err = errors.Join(err, s.lanes.close())
 	}
@@ -144,10 +150,13 @@ func (s *servedSite) run(ctx context.Context, head *remoteCall, parts [][]byte) 
 		}
 	}
 	lane := s.lanes.all[0]
+	if head.Timeout != nil {
+		s.parent.spec.Timeouts.Step = *head.Timeout
+	}
 	stop := s.limitTime(head.Round)
 	reply.callResult, err = lane.call(ctx, c, lane.params)
 	stop()
-	if err != nil && !errors.Is(err, errCallFailed) {
+	if err != nil && (reply.Ends || !errors.Is(err, errCallFailed)) {
 		return nil, err
 	}
 	if reply.Stored && s.states != nil {

@@ -43,6 +43,8 @@ type remoteCall struct {
 	Config json.RawMessage `json:"config,omitempty"`
 	Pull   float64         `json:"pull,omitempty"` // see [correction]
 	States remoteStates    `json:"states"`
+	// Timeout is timeouts.step, which a resume may have changed since the greeting. A script of release 0.7.0 omits it.
+	Timeout *job.Duration `json:"timeout,omitempty"`
 }
 
 // remoteReply is the head of a site's reply.
@@ -73,7 +75,7 @@ func (t *replyTerms) room(lengths []uint64) ([][]byte, error) {
 	}
 	if n := lengths[attachmentPart]; n > uint64(t.attachment) {
 		return nil, fmt.Errorf("its arrays and metrics for aggregate take %d bytes beside the model, and the limit is %d, "+
-			"which is memory_budget divided by the number of sites: return less, or raise memory_budget in a new run", n, uint64(t.attachment))
+			"which is memory_budget divided by the number of sites: return less, or resume with a larger memory_budget", n, uint64(t.attachment))
 	}
 	buffers := make([][]byte, parcelParts)
 	for part, vector := range map[int][]float32{modelPart: t.trained, correctionPart: t.mean} {

@@ -34,6 +34,9 @@ type StatusCmd struct {
 
 // Run prints the status.
 func (c *StatusCmd) Run(ctx context.Context) error {
+	if c.namesStudy() {
+		return c.printStudy(cli.Out)
+	}
 	at, err := locate(&c.ClusterFlags, query{job: &c.Job})
 	if err != nil {
 		return err
@@ -48,7 +51,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil {
-			return c.printHalted(err)
+			return c.printUnstored(ctx, link, err)
 		}
 		s := follow.NewPoller(link, rec).Status(ctx)
 		err = admin.CountCopies(ctx, link.NATS(), a, &s)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"tributary/checkpoint"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -36,6 +37,24 @@ func Create(dir string, s *job.Spec, command string) (string, error) {
 	}
 	_, err = f.Write(b)
 	return dir, errors.Join(err, f.Close(), noteWorkdir(dir, s))
+}
+
+// SaveJob replaces the job file of the run in dir.
+func SaveJob(dir string, s *job.Spec) error {
+	b, err := jobfile.Marshal(withReading(s))
+	if err != nil {
+		return err
+	}
+	return checkpoint.WriteFile(filepath.Join(dir, JobFile), b)
+}
+
+// ReadJob reads the job file of the run in dir.
+func ReadJob(dir string) (*job.Spec, error) {
+	file, err := os.ReadFile(filepath.Join(dir, JobFile))
+	if err != nil {
+		return nil, err
+	}
+	return ParseJob(file)
 }
 
 // PrepareUndo returns a function that cleans up after a run that failed before its servers started. That function takes

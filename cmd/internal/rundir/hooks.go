@@ -32,6 +32,14 @@ func ParseHooks(file []byte) (h Hooks) {
 	return h
 }
 
+// String names the class and its methods.
+func (h Hooks) String() string {
+	if h.Class == "" {
+		return "no hooks"
+	}
+	return "the hooks " + h.Class + " (" + strings.Join(h.Methods, ", ") + ")"
+}
+
 // Aggregates reports whether the hooks may replace the job's aggregation.
 func (h Hooks) Aggregates() bool { return slices.Contains(h.Methods, "aggregate") }
 

@@ -12,6 +12,9 @@ import (
 	"tributary/watch"
 )
 
+// ResumeScript says how a run of tributary.simulate or tributary.run_server continues.
+const ResumeScript = "To resume, run its script with this folder as dir=, and with resume=True."
+
 // Simulation is the result of a simulated run that has finished or was stopped.
 type Simulation struct {
 	Record   *job.Record
@@ -25,8 +28,8 @@ type Simulation struct {
 	Interrupted bool
 }
 
-// SaveSimulation writes the model and the summary of a simulated run into dir, and returns the summary. If the run has
-// finished, it deletes the files that are only needed to resume.
+// SaveSimulation writes the model and the summary of a simulated run into dir, and returns the summary. If the run of a
+// built-in model has finished, it deletes the files that are only needed to resume.
 func SaveSimulation(dir string, r Simulation) (Summary, error) {
 	if err := SaveModelWithPrivacy(filepath.Join(dir, ModelFile), r.Layout, r.Params, r.Record, r.Last.Privacy); err != nil {
 		return Summary{}, err
@@ -40,7 +43,8 @@ func SaveSimulation(dir string, r Simulation) (Summary, error) {
 	if s.Step < s.Steps && !r.Ended || r.Interrupted {
 		s.State = watch.Stopped
 	}
-	if err := SaveJSON(filepath.Join(dir, SummaryFile), s); err != nil || s.State != watch.Finished {
+	s.Extensible = s.State == watch.Finished && spec.CallsClients()
+	if err := SaveJSON(filepath.Join(dir, SummaryFile), s); err != nil || s.State != watch.Finished || s.Extensible {
 		return s, err
 	}
 	return s, federated.Forget(dir)

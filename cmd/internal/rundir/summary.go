@@ -27,6 +27,8 @@ type Summary struct {
 	Seed       uint64  `json:"seed"`
 	// Privacy is the differential privacy guarantee, or nil if the job is not private.
 	Privacy *privacy.Report `json:"privacy,omitempty"`
+	// Extensible says that the [StateFile] has the final state of a finished study, which can therefore get more rounds.
+	Extensible bool `json:"extensible,omitempty"`
 }
 
 // Classified holds a classifier's test measures under the JSON names that the first release used. Summaries of other

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"tributary/comm"
@@ -14,10 +15,11 @@ import (
 
 // HubOptions describe a run to its [Hub].
 type HubOptions struct {
-	Conn  comm.Conn
-	Job   string
-	Run   uint64   // Run identifies the run, also after it has resumed. It is not 0.
-	Sites []string // Sites has the sites' names, by number.
+	Conn   comm.Conn
+	Job    string
+	Run    uint64   // Run identifies the run, also after it has resumed. It is not 0.
+	Sites  []string // Sites has the sites' names, by number.
+	Absent []string // Absent lists the sites that will get no call. Their processes are told so, and wait.
 	// Greeting describes the job. Each process of a site gets it first, and gets calls once it has accepted it.
 	Greeting []byte
 	// Timeout is how long a silent process keeps its name from another one that does not ask to replace it.
@@ -44,8 +46,10 @@ const greetingNumber = 1
 type seat struct {
 	name    string
 	number  int
+	absent  bool
 	process process
 	call    *openCall // nil if the site has no call
+	event   string    // what the next [News] says about the site
 }
 
 // process is what the hub knows about the site's current process.
@@ -53,6 +57,7 @@ type process struct {
 	nonce uint64 // 0 if the site has no process
 	heard time.Duration
 	left  bool         // The site's last process has said that it ends.
+	cause string       // why it has ended, if that was a mistake
 	ready bool         // The process has accepted the greeting.
 	holds []pieces.Ref // the parts of the latest call that it has answered
 }
@@ -76,7 +81,7 @@ func Listen(o HubOptions) (*Hub, error) {
 		greeting: outgoing{greetingNumber, []pieces.Value{pieces.NewValue(o.Greeting)}},
 		receiver: pieces.NewReceiver[partKey](pieces.Config{Retry: probeAfter})}
 	for number, name := range o.Sites {
-		s := &seat{name: name, number: number}
+		s := &seat{name: name, number: number, absent: slices.Contains(o.Absent, name)}
 		h.seats = append(h.seats, s)
 		h.byName[name] = s
 	}
@@ -139,7 +144,7 @@ func (h *Hub) handle(m *wire.Message) {
 		return
 	}
 	if m.Kind == wire.Leave && m.Seq == s.process.nonce {
-		h.replaceProcess(s, process{left: true})
+		h.leave(s, m.Text)
 	}
 	if m.Incarnation != s.process.nonce || m.Run != h.nonce {
 		return

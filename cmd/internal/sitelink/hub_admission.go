@@ -38,6 +38,9 @@ func (h *Hub) attend(m *wire.Message) {
 		answer.Step = c.number
 		answer.At = 1
 	}
+	if s.absent {
+		answer.Text = "its script has this site in absent=; this site continues when the run resumes without that"
+	}
 	h.send(s.name, answer, nil)
 	if m.Run != h.nonce { // The process takes parcels only after that answer.
 		return
@@ -48,10 +51,15 @@ func (h *Hub) attend(m *wire.Message) {
 	}
 }
 
-// takeRefusal returns why a process was last refused for a mistake, or "" if none was since the previous call.
-func (h *Hub) takeRefusal() (reason string) {
-	h.whileOpen(func() { reason, h.refused = h.refused, "" })
-	return reason
+// maxCause limits the characters of a site's cause for ending.
+const maxCause = 100
+
+// leave forgets the site's process, which ends for the given cause, if any.
+func (h *Hub) leave(s *seat, cause string) {
+	h.replaceProcess(s, process{left: true, cause: fmt.Sprintf("%.*s", maxCause, cause)})
+	if cause != "" {
+		s.event = fmt.Sprintf("site %q has ended with the cause %q: its own log has the details; correct its client, and start it again", s.name, s.process.cause)
+	}
 }
 
 // refusal returns the reason why the process that has sent m cannot have the seat s, which is nil for an unknown name.
@@ -62,7 +70,7 @@ func (h *Hub) refusal(s *seat, m *wire.Message) (wire.Code, string) {
 	case m.Count != version || m.Incarnation == 0:
 		return wire.ErrForbidden, fmt.Sprintf("%q has version %d of the messages, and the script has %d: upgrade tributary where it is older", m.Worker, m.Count, version)
 	case s == nil:
-		return wire.ErrForbidden, fmt.Sprintf("%q is not among the sites of run_server: use a name from its argument sites=, or add this one in a new run", m.Worker)
+		return wire.ErrForbidden, fmt.Sprintf("%q is not among the sites of run_server: use a name from its argument sites=, or append this one there and resume the run", m.Worker)
 	case m.Rank != 0 && int(m.Rank-1) != s.number:
 		return wire.ErrForbidden, fmt.Sprintf("%q has number %d, its place in the sites of run_server, and asks for number %d: pass number=%[2]d, or leave it out", s.name, s.number, m.Rank-1)
 	case s.process.nonce != 0 && s.process.nonce != m.Incarnation && m.Replace == 0 && h.now()-s.process.heard < h.opts.Timeout:

@@ -1,40 +1,71 @@
 package sitelink
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"tributary/internal/pieces"
 )
 
-// wait is a site whose call has no reply yet.
-type wait struct {
-	site   string
-	since  time.Duration // when the call began
-	absent bool          // The site has no process that answers.
-	state  string        // what the site is doing, such as "has not joined"
+// SiteState says what a site is doing.
+type SiteState struct {
+	Name        string
+	State       string // completes a sentence about the site, as in "has not joined"
+	Absent      bool   // see [HubOptions.Absent]
+	Unreachable bool   // The site has no process that answers.
+	// AwaitedSince is when the site's call began. It is zero without a call, and while the hub's wait is short.
+	AwaitedSince time.Time
 }
 
-// waits lists the sites whose calls are under way.
-func (h *Hub) waits() (waits []wait) {
+// News is what a hub has to report.
+type News struct {
+	Sites  []SiteState // by number
+	Events []string    // the processes that were refused, or have ended for a mistake, since the previous News
+	// WaitIsDue says that the log should name the awaited sites now.
+	WaitIsDue bool
+
+	waited time.Duration // the age of the oldest call, or 0 while the wait is short
+}
+
+// sayBusy is how long a call may take before a site that is connected counts as awaited.
+const sayBusy = time.Minute
+
+// News returns the sites' states, and the events since its previous call. A wait is long after seconds if a site is
+// unreachable, and otherwise after a minute.
+func (h *Hub) News() (n News) {
 	h.whileOpen(func() {
+		now := h.now()
 		for _, s := range h.seats {
-			if s.call != nil {
-				state, absent := s.state(h.now())
-				waits = append(waits, wait{s.name, s.call.began, absent, state})
+			state, unreachable := s.state(now)
+			n.Sites = append(n.Sites, SiteState{Name: s.name, State: state, Absent: s.absent, Unreachable: unreachable})
+			if c := s.call; c != nil && (now-c.began >= sayBusy || unreachable && now-c.began >= sayFirst) {
+				n.waited = max(n.waited, now-c.began)
+			}
+			if s.event != "" {
+				n.Events = append(n.Events, s.event)
+				s.event = ""
 			}
 		}
+		for i, s := range h.seats {
+			if s.call != nil && n.waited > 0 {
+				n.Sites[i].AwaitedSince = h.began.Add(s.call.began)
+			}
+		}
+		if h.refused != "" {
+			n.Events = append(n.Events, "a site was refused: "+h.refused)
+			h.refused = ""
+		}
 	})
-	return waits
+	return n
 }
 
-func (s *seat) state(now time.Duration) (text string, absent bool) {
+func (s *seat) state(now time.Duration) (text string, unreachable bool) {
 	switch p := &s.process; {
+	case p.cause != "":
+		return fmt.Sprintf("has ended with the cause %q", p.cause), true
 	case p.left:
 		return "has left", true
 	case p.nonce == 0:
@@ -43,21 +74,20 @@ func (s *seat) state(now time.Duration) (text string, absent bool) {
 		return "is silent", true
 	case !p.ready:
 		return "is joining", false
+	case s.call == nil:
+		return "is connected", false
 	case s.call.reply != nil:
 		return fmt.Sprintf("has sent %.0f %% of its reply", 100*s.call.reply.share()), false
 	}
 	return "is working on its call", false
 }
 
-// sayBusy is how long a call may take before Report names a site that is connected.
-const sayBusy = time.Minute
-
-// Report calls say with the sites that the hub waits for, and with the processes that it has refused, until ctx ends.
-// It names an absent site after seconds, and a busy one after a minute. It repeats itself at growing intervals.
-func (h *Hub) Report(ctx context.Context, say func(text string)) {
+// Report passes the hub's news to report every second, until ctx ends. A wait is due when another site has become
+// unreachable, and again at growing intervals.
+func (h *Hub) Report(ctx context.Context, report func(News)) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	var said []wait // the absent sites of the latest report
+	var said []SiteState // the unreachable sites of the latest wait that was due
 	var saidAt time.Duration
 	for {
 		select {
@@ -65,44 +95,31 @@ func (h *Hub) Report(ctx context.Context, say func(text string)) {
 		case <-ctx.Done():
 			return
 		}
-		if reason := h.takeRefusal(); reason != "" {
-			say("a site was refused: " + reason)
-		}
-		waits, now := h.waits(), h.now()
-		if len(waits) == 0 {
-			continue
-		}
-		waited := now - slices.MinFunc(waits, func(a, b wait) int { return cmp.Compare(a.since, b.since) }).since
-		absent := slices.DeleteFunc(slices.Clone(waits), func(w wait) bool { return !w.absent })
-		isNews := len(absent) > 0 && !slices.Equal(absent, said) && waited >= sayFirst && now-saidAt >= sayFirst
-		if isNews || waited >= sayBusy && now-saidAt >= max(sayBusy, min(waited/2, sayAtLeast)) {
-			say(describeWaits(waits))
-			said = absent
+		n, now := h.News(), h.now()
+		unreachable := slices.DeleteFunc(slices.Clone(n.Sites), func(s SiteState) bool { return !s.Unreachable || s.AwaitedSince.IsZero() })
+		hasChanged := len(unreachable) > 0 && !slices.Equal(unreachable, said) && now-saidAt >= sayFirst
+		n.WaitIsDue = hasChanged || n.waited >= sayBusy && now-saidAt >= max(sayBusy, min(n.waited/2, sayAtLeast))
+		if n.WaitIsDue {
+			said = unreachable
 			saidAt = now
 		}
+		report(n)
 	}
 }
 
-// describeWaits names the first few sites, beginning with the absent ones.
-func describeWaits(waits []wait) string {
-	const most = 8
-	var absent, busy []string
-	for _, w := range waits {
-		if text := fmt.Sprintf("site %q, which %s", w.site, w.state); w.absent {
-			absent = append(absent, text)
-		} else {
-			busy = append(busy, text)
-		}
-	}
-	texts := append(absent, busy...)
-	if len(texts) > most {
-		texts = append(texts[:most], fmt.Sprintf("%d more", len(texts)-most))
-	}
-	return "waiting for " + strings.Join(texts, "; ")
+// callsReachable reports whether a site that is reachable has a call.
+func (h *Hub) callsReachable() (found bool) {
+	h.whileOpen(func() {
+		found = slices.ContainsFunc(h.seats, func(s *seat) bool {
+			_, unreachable := s.state(h.now())
+			return s.call != nil && !unreachable
+		})
+	})
+	return found
 }
 
 // Deliver sends the same call to the given sites, whose replies must be empty. It yields each site as its call ends,
-// and whether it has replied. It gives up when only absent sites are left after the time absence, and on all after limit.
+// and whether it has replied. It gives up when only unreachable sites are left after the time absence, and on all after limit.
 func (h *Hub) Deliver(ctx context.Context, sites []int, parts []pieces.Value, absence, limit time.Duration) iter.Seq2[int, bool] {
 	type outcome struct {
 		site      int
@@ -127,7 +144,7 @@ func (h *Hub) Deliver(ctx context.Context, sites []int, parts []pieces.Value, ab
 					return
 				}
 			case <-check.C:
-				if !slices.ContainsFunc(h.waits(), func(w wait) bool { return !w.absent }) {
+				if !h.callsReachable() {
 					cancel()
 				}
 				check.Reset(beatEvery)

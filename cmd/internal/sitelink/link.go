@@ -20,7 +20,7 @@ type LinkOptions struct {
 	Replace bool // Replace takes the name over from a live process.
 	// Patience limits the wait until the script admits the site. Nothing limits later waits.
 	Patience time.Duration
-	// OnWait is called now and then while the site waits for its name, or for a script that is silent.
+	// OnWait is called now and then while the site waits for its name, or for a script that is silent or leaves it out.
 	OnWait func(text string)
 }
 
@@ -45,6 +45,8 @@ type Link struct {
 	script   uint64        // the nonce of the script's process
 	heard    time.Duration // when that process last sent something
 	obstacle string        // why the script has not admitted the site yet
+	idle     string        // why the script has no calls for the site, or empty
+	needed   time.Duration // when the script last answered without such a reason
 	err      error
 
 	in    *incoming      // the script's latest parcel, or nil
@@ -93,9 +95,12 @@ func (l *Link) Accept() {
 }
 
 // Close tells the script that this process ends. Afterwards the link uses no memory of the caller.
-func (l *Link) Close() error {
+func (l *Link) Close() error { return l.CloseFor("") }
+
+// CloseFor is like Close, and also tells the script the cause, which must not quote the site's data.
+func (l *Link) CloseFor(cause string) error {
 	l.whileOpen(func() {
-		l.send(&wire.Header{Kind: wire.Leave, Job: l.opts.Job, Worker: l.opts.Site, Seq: l.nonce}, nil)
+		l.send(&wire.Header{Kind: wire.Leave, Job: l.opts.Job, Worker: l.opts.Site, Seq: l.nonce, Text: cause}, nil)
 		l.fail(comm.ErrClosed) // No heartbeat may follow.
 	})
 	return l.stop()
@@ -144,6 +149,8 @@ func (l *Link) poll() (_ *Call, silence time.Duration, obstacle string, _ error)
 	case l.in != nil && l.in.missing == 0 && !l.taken:
 		l.taken = true
 		return &Call{l.in.data(), l.in}, 0, "", nil
+	case l.idle != "" && l.now()-l.heard < quietAfter:
+		return nil, l.now() - l.needed, l.idle, nil
 	}
 	return nil, l.now() - l.heard, l.obstacle, nil
 }
@@ -253,6 +260,10 @@ func (l *Link) meet(m *wire.Message) {
 }
 
 func (l *Link) handleAnswer(m *wire.Message) {
+	l.idle = m.Text
+	if l.idle == "" {
+		l.needed = l.now()
+	}
 	switch {
 	case m.Code == wire.ErrNameInUse:
 		l.fail(ErrReplaced)

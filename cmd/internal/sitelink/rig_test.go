@@ -104,9 +104,9 @@ func (r *rig) checkFields(h *wire.Header) {
 }
 
 // listen starts a process of the script.
-func (r *rig) listen(run uint64) (*Hub, *wireConn) {
+func (r *rig) listen(run uint64, absent ...string) (*Hub, *wireConn) {
 	conn := r.connect("script")
-	h, err := Listen(HubOptions{Conn: conn, Job: testJob, Run: run, Sites: []string{"north", "south"}, Greeting: []byte("hello"), Timeout: time.Minute})
+	h, err := Listen(HubOptions{Conn: conn, Job: testJob, Run: run, Sites: []string{"north", "south"}, Absent: absent, Greeting: []byte("hello"), Timeout: time.Minute})
 	if err != nil {
 		r.Fatal(err)
 	}

@@ -2,7 +2,9 @@ package sitelink
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -84,8 +86,8 @@ func TestSiteIsKilled(t *testing.T) {
 func wantWait(r *rig, h *Hub, state string) {
 	r.Helper()
 	synctest.Wait()
-	if waits := h.waits(); len(waits) != 1 || waits[0].site != "north" || waits[0].state != state {
-		r.Errorf("the hub waits for %v, want north, which %s", waits, state)
+	if sites := h.News().Sites; h.seats[0].call == nil || h.seats[1].call != nil || sites[0].State != state {
+		r.Errorf("the sites are %v, want a call only to north, which %s", sites, state)
 	}
 }
 
@@ -146,7 +148,7 @@ func TestRefusals(t *testing.T) {
 			"is not among the sites": {Site: "west"},
 			"pass number=1":          {Site: "south", Number: new(0)},
 		} {
-			if _, _, err := r.join(o); !errors.Is(err, wire.ErrForbidden) || !strings.Contains(err.Error(), want) || !strings.Contains(h.takeRefusal(), want) {
+			if _, _, err := r.join(o); !errors.Is(err, wire.ErrForbidden) || !strings.Contains(err.Error(), want) || !strings.Contains(fmt.Sprint(h.News().Events), want) {
 				r.Errorf("%s got %v, want %q at both ends", o.Site, err, want)
 			}
 		}
@@ -215,11 +217,15 @@ func TestBadReplyFailsOnlyItsCall(t *testing.T) {
 	})
 }
 
-func TestReportNamesAbsentSites(t *testing.T) {
+func TestReportNamesUnreachableSites(t *testing.T) {
 	runRig(t, 0, 0, func(r *rig) {
 		h, _ := r.listen(7)
 		said := make(chan string, 100)
-		go h.Report(r.Context(), func(text string) { said <- text })
+		go h.Report(r.Context(), func(n News) {
+			if n.WaitIsDue {
+				said <- fmt.Sprintf("%s since %v; %s", n.Sites[0].State, n.Sites[0].AwaitedSince.Sub(n.Sites[1].AwaitedSince), n.Sites[1].State)
+			}
+		})
 		r.mustJoin(LinkOptions{Site: "north"})
 		r.call(h, 0, allocate, nil)
 		time.Sleep(sayBusy / 2)
@@ -227,12 +233,26 @@ func TestReportNamesAbsentSites(t *testing.T) {
 			r.Errorf("a site that works is reported: %s", <-said)
 		}
 		r.call(h, 1, allocate, nil)
-		const want = `waiting for site "south", which has not joined; site "north", which is working on its call`
+		const want = "is working on its call since -30s; has not joined"
 		if text := <-said; text != want {
 			r.Errorf("got %q", text)
 		}
 		if time.Sleep(30 * time.Minute); len(said) < 5 || len(said) > 12 {
 			r.Errorf("%d reports in half an hour", len(said))
+		}
+	})
+}
+
+func TestAbsentSiteIsToldWhyItWaits(t *testing.T) {
+	runRig(t, 0, 0, func(r *rig) {
+		r.listen(7, "south")
+		for _, name := range []string{"north", "south"} {
+			l, _ := r.mustJoin(LinkOptions{Site: name})
+			var said string
+			l.opts.OnWait = func(text string) { said = text }
+			if _, err := r.next(l); !errors.Is(err, context.DeadlineExceeded) || strings.Contains(said, "absent=") != (name == "south") {
+				r.Errorf("%s says %q, and ends with %v", name, said, err)
+			}
 		}
 	})
 }

@@ -70,6 +70,12 @@ func (f *folder) hooks() rundir.Hooks {
 	return rundir.ParseHooks(file)
 }
 
+// sites describes the real sites of a run of run_server. It returns the zero value for other runs.
+func (f *folder) sites(live bool) rundir.SiteStatus {
+	file, _ := f.small(rundir.SiteStatusFile) // A missing file describes no sites.
+	return rundir.ParseSiteStatus(file, live)
+}
+
 // jobSource returns the name of the file that describes the run's job.
 func (f *folder) jobSource() string {
 	if f.launched {

@@ -78,6 +78,10 @@ func (s *Server) rowOf(f *folder) row {
 	r := row{ID: f.id, State: e.State, Level: levels[e.State], Accuracy: e.Value(measure.Accuracy), TestLoss: e.Value(measure.TestLoss),
 		Measures: e.AllMeasures(), Step: e.Step, Seconds: e.Seconds, Time: e.time, Curves: e.Step > 0, Rounds: e.rounds || settings.rounds,
 		folder: f, settings: &settings}
+	if e.live {
+		sites := f.sites(true)
+		r.Level = sites.Level()
+	}
 	for _, v := range s.lastRounds.get(f, rundir.RoundsFile, func() []measure.Value { return lastRoundValues(f) }) {
 		if _, listed := measure.Find(r.Measures, v.Name); !listed {
 			r.Latest = append(r.Latest, v)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/measure"
@@ -29,6 +30,7 @@ type message struct {
 	Status   status          `json:"status"`
 	News     watch.News      `json:"news"`
 	Rounds   *roundNews      `json:"rounds,omitempty"`
+	Sites    []rundir.Site   `json:"sites,omitempty"` // the real sites of a run of run_server, by number
 }
 
 // status is a [watch.Status] with only as many workers and nodes as a page shows: those that delay the job most.
@@ -91,7 +93,7 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	}
 	m = message{Judged: r.mainMeasure(), Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id),
 		About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
-		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status)}
+		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status), Sites: r.sites.Sites}
 	if all := r.status.Measures; (r.spec.HasRegisteredClients() || r.spec.HasOwnNodes()) && len(all) > 0 { // Such clients choose their own metrics; use the first.
 		m.Judged = all[0].Measure
 	}
@@ -169,9 +171,15 @@ func (r *run) say() watch.Verdict {
 		v.Text = "Nothing was measured"
 	default:
 		v.Text = "Running"
+		if w := s.WaitingFor; w != nil {
+			v = watch.Verdict{Level: r.sites.Level(), Text: fmt.Sprintf("Waiting for %s, for %s now", w.Text, watch.Span(w.Seconds)), Hint: w.Hint}
+		}
 	}
 	if v.Command != "" && r.folder.launched {
 		v.Hint = "To resume, repeat the command that started the run."
+		v.Command = ""
+	} else if v.Command != "" && len(r.sites.Sites) > 0 {
+		v.Hint = rundir.ResumeScript
 		v.Command = ""
 	}
 	if r.over && s.State == killed {

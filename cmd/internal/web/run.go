@@ -43,6 +43,8 @@ type run struct {
 	events     tail
 	rounds     rounds
 	end        end
+	sites      rundir.SiteStatus
+	jobFiles   fileCache[*job.Spec]
 	over       bool // The web server is stopping because this run has ended.
 	status     watch.Status
 }
@@ -85,7 +87,12 @@ func (r *run) readFolder(brief bool) {
 		r.spec = readSpec(r.folder)
 		r.job = r.spec.Name
 	}
+	if r.spec.CallsClients() && r.live == nil { // A resume may give a study more rounds and sites.
+		r.spec = cmp.Or(r.jobFiles.get(r.folder, r.folder.jobSource(), func() *job.Spec { return readSpec(r.folder) }), r.spec)
+		r.jobFiles.dropUnused()
+	}
 	r.end = r.folder.end(r.over)
+	r.sites = r.folder.sites(r.end.live)
 	switch {
 	case !r.end.live:
 		r.closeLocked()
@@ -176,7 +183,7 @@ func (r *run) ask(ctx context.Context, brief bool) {
 // left returns the run's status according to its files alone.
 func (r *run) left() watch.Status {
 	s := watch.Status{Job: cmp.Or(r.end.Job, r.job), State: r.end.State, Step: r.end.Step, Steps: max(r.spec.StepCount(), r.end.Steps),
-		Accuracy: r.end.Value(measure.Accuracy), Measures: r.end.AllMeasures(), Privacy: r.end.Privacy}
+		Accuracy: r.end.Value(measure.Accuracy), Measures: r.end.AllMeasures(), Privacy: r.end.Privacy, WaitingFor: r.sites.Wait(time.Now())}
 	if e, ok := r.history.Newest(watch.Checkpoint); ok {
 		s.Checkpoint = min(e.Step, s.Step)
 	}

@@ -4,9 +4,10 @@ The generators of torch are included if the process has imported torch.
 """
 
 import contextlib
+import pickle
 import random
 import sys
-from typing import Any, Iterator, Sequence
+from typing import Any, Collection, Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -35,6 +36,41 @@ def _states_of(active: list[Any]) -> list[tuple[Any, Any]]:
     from ..seeds import states_of
 
     return states_of(active)
+
+
+def _named_generators() -> dict[str, Any]:
+    """Returns those active generators of torch that have a state, by their device."""
+    return {str(getattr(g, "device", "mps")): g for g in _active_generators() if hasattr(g, "get_state")}
+
+
+def states() -> dict[str, bytes]:
+    """Returns the state of each global generator, by name."""
+    of_torch = {name: g.get_state().numpy().tobytes() for name, g in _named_generators().items()}
+    of_numpy = np.random.get_state(legacy=False)
+    return {"random": pickle.dumps(random.getstate()), "numpy.random": pickle.dumps(of_numpy), **of_torch}
+
+
+def set_states(given: Mapping[str, bytes]) -> None:
+    """Sets the named generators to results of `states`. It skips devices that this process lacks."""
+    if "random" in given:
+        random.setstate(pickle.loads(given["random"]))
+    if "numpy.random" in given:
+        np.random.set_state(pickle.loads(given["numpy.random"]))
+    if not given.keys() - {"random", "numpy.random"}:
+        return
+    import torch  # A resumed script may import it, and use its GPUs, only later.
+
+    if any(name.startswith("cuda") for name in given) and torch.cuda.is_available():
+        torch.cuda.init()
+    for name, generator in _named_generators().items():
+        if name in given:
+            generator.set_state(torch.frombuffer(bytearray(given[name]), dtype=torch.uint8))
+
+
+def seed_devices(names: Collection[str], value: int) -> None:
+    """Seeds the named generators of torch."""
+    for name in names:
+        _named_generators()[name].manual_seed(value)
 
 
 @contextlib.contextmanager

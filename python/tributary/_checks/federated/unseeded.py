@@ -19,8 +19,8 @@ class UnseededDraws:
 
     def __init__(self) -> None:
         self._watched: dict[str, tuple[Callable[[], Any], Callable[[Any, Any], bool]]] = {
-            "random": (_python_state, _continues),
-            "numpy.random": (_numpy_state, _continues),
+            "random": (_python_state, continues),
+            "numpy.random": (_numpy_state, continues),
             "torch": (_torch_state, _has_same_seed),
         }
         self._continued = dict.fromkeys(self._watched, 0)
@@ -30,11 +30,11 @@ class UnseededDraws:
         """Surrounds a call."""
         before = {name: read() for name, (read, _) in self._watched.items()}
         yield
-        for name, (read, continues) in list(self._watched.items()):
+        for name, (read, follows) in list(self._watched.items()):
             after = read()
             if after == before[name] or before[name] is None:
                 continue
-            if not continues(before[name], after):
+            if not follows(before[name], after):
                 del self._watched[name]
                 continue
             self._continued[name] += 1
@@ -58,6 +58,9 @@ def _numpy_state() -> Any:
     return (state["state"]["key"].tobytes(), state["state"]["pos"]) if state["bit_generator"] == "MT19937" else None
 
 
+TWISTERS: dict[str, Callable[[], Any]] = {"random": _python_state, "numpy.random": _numpy_state}
+
+
 def _torch_state() -> Any:
     torch = sys.modules.get("torch")
     return torch and (torch.initial_seed(), torch.get_rng_state().numpy().tobytes())
@@ -67,7 +70,7 @@ def _has_same_seed(before: tuple, after: tuple) -> bool:
     return before[0] == after[0]
 
 
-def _continues(before: tuple[bytes, int], after: tuple[bytes, int]) -> bool:
+def continues(before: tuple[bytes, int], after: tuple[bytes, int]) -> bool:
     """Reports whether the Mersenne Twister reaches the state `after` by drawing from the state `before`."""
     following = _next_words(after, 4)
     return any(following in _next_words(before, count) for count in (SEARCHED >> 8, SEARCHED))

@@ -1,0 +1,92 @@
+"""Lets the hooks and `evaluate=` draw from the script's global generators, wherever the clients run."""
+
+import contextlib
+import sys
+from typing import Iterator, Optional
+
+from .._checks.federated.unseeded import TWISTERS, continues
+from . import random_states
+from .state_files import CallState
+
+
+class _File(CallState):
+    _function = "the script's random generators"
+
+
+class ScriptGenerators:
+    """Keeps the script's sequences of random numbers while clients seed the same generators, and saves them with a run.
+
+    Clients that are not `seeded` may continue such a sequence. They then share it with the hooks, because two copies of
+    it would give both the same numbers.
+    """
+
+    def __init__(self, seeded: bool) -> None:
+        self._seeded = seeded
+        self._states = random_states.states()  # as the script's code has left them
+        self._torch_seed = _torch_seed()
+        self._apart: dict[str, bool] = {}  # whether the clients seed a generator, once they have changed it
+        self._drawn: set[str] = set()  # the generators that the hooks have changed
+        self._is_loaded = False
+        self._is_saved = True
+
+    def load(self, call: dict) -> None:
+        """Reads the generators of a resumed run, at the first call that names their files."""
+        if self._is_loaded:
+            return
+        self._is_loaded = True
+        if saved := _File(call["generators"], "the resumed run", "").load():
+            self._apart = saved["apart"]
+            self._drawn = set(saved["states"])
+            random_states.set_states(saved["states"])
+            self._states = random_states.states()
+            self._torch_seed = _torch_seed()
+
+    @contextlib.contextmanager
+    def drawing(self) -> Iterator[None]:
+        """Gives the block the script's generators, and the clients theirs afterwards."""
+        of_clients = {name: state for name, state in random_states.states().items() if self._is_apart(name, state)}
+        if self._torch_seed is not None:
+            random_states.seed_devices(of_clients.keys() - self._states.keys(), self._torch_seed)
+        random_states.set_states({name: self._states[name] for name in of_clients if name in self._states})
+        before = random_states.states()
+        try:
+            yield
+        finally:
+            self._states = random_states.states()
+            self._torch_seed = _torch_seed()
+            random_states.set_states(of_clients)
+        if drawn := {name for name, state in self._states.items() if state != before.get(name)}:
+            self._drawn |= drawn
+            self._is_saved = False
+
+    def store(self, call: dict) -> bool:
+        """Writes the generators if the call ends a round in which the hooks have drawn, and reports whether it did."""
+        if self._is_saved or "write" not in call["generators"]:
+            return False
+        self._is_saved = True
+        file = _File({"write": call["generators"]["write"]}, f"round {call['round']}", "")
+        states = {name: state for name, state in self._states.items() if name in self._drawn}
+        file.load().update(states=states, apart=self._apart)
+        return file.store()
+
+    def _is_apart(self, name: str, state: bytes) -> bool:
+        if self._seeded:
+            return True
+        if name not in self._apart and state != self._states.get(name):
+            self._apart[name] = self._was_seeded(name)
+        return self._apart.get(name, False)
+
+    def _was_seeded(self, name: str) -> bool:
+        if name not in TWISTERS:
+            return _torch_seed() != self._torch_seed
+        now = random_states.states()
+        after = TWISTERS[name]()
+        random_states.set_states({name: self._states[name]})
+        before = TWISTERS[name]()
+        random_states.set_states({name: now[name]})
+        return bool(before and after) and not continues(before, after)
+
+
+def _torch_seed() -> Optional[int]:
+    torch = sys.modules.get("torch")
+    return torch.initial_seed() if torch else None
