@@ -56,7 +56,7 @@ def main() -> None:
                 executor=types.SimpleNamespace(submit=thread.submit),
                 processes=1,
                 dir=folder,
-                federated={"clients": 3, "rounds": 3},
+                federated={"clients": 3, "rounds": 4},
             )
     seconds, megabytes = map(sum, zip(*costs))
     print(f"{len(costs)} searches took {seconds:.2f} s of CPU, and raised the peak memory by {megabytes:.0f} MB")

@@ -252,12 +252,12 @@ class Copies(Scripts):
                 test.assertEqual(said, [])
         """)
 
-    def test_no_check_calls_fit_and_caches_and_counters_get_no_warning(self):
+    def test_no_check_calls_fit_and_caches_get_no_warning(self):
         self.script("""
             calls, cache, history = [0], {}, []
 
             def data(name):
-                calls[0] += 1
+                calls[0] += name == "test"  # Only evaluate= counts, in the script.
                 return cache.setdefault(name, np.ones(3))
 
             def update(number, server_round):

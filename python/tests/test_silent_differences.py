@@ -103,6 +103,16 @@ def with_teacher(model):
     return lambda config: step(teacher, sgd(teacher), model(X).detach() + config["server_round"]) or step(model, sgd(model))
 
 
+def with_last_model(model, keep=copy.deepcopy):
+    last = {}
+    return lambda config: step(model, sgd(model)) or last.update(model=keep(model))
+
+
+def with_received_model(model):
+    received = copy.deepcopy(model)
+    return lambda config: received.load_state_dict(model.state_dict()) and step(model, sgd(model))
+
+
 def with_schedule(model):
     schedule = torch.optim.lr_scheduler.ExponentialLR(sgd(model), 0.5)
     return lambda config: step(model, schedule.optimizer) or schedule.step()
@@ -123,6 +133,8 @@ class StateOnTheClient(Case):
             (torch_clients(with_momentum), "the state of the optimizer SGD"),
             (torch_clients(with_teacher), "teacher.0.weight"),
             (torch_clients(with_schedule), "schedule"),
+            (torch_clients(with_last_model), r"last\['model'\].0.weight"),
+            (plain(lambda self, config: setattr(self, "late", np.full(4, config["server_round"] // 3 / 7))), "self.late"),
             (Personal, "self.own"),
             (plain(lazily), "self.variate"),
         ):
@@ -172,7 +184,8 @@ class StateOnTheClient(Case):
                 return self.get_parameters({}), 1, {}
 
         kept = [[make(n) for n in range(3)].__getitem__ for make in (Personal, torch_clients(with_momentum))]
-        for index, make_client in enumerate((Careful, plain(bookkeeping), Flat, *kept, *map(torch_clients, (stateless, loading, from_a_file)))):
+        builds = stateless, loading, from_a_file, with_received_model, lambda model: with_last_model(model, torch.nn.Module.state_dict)
+        for index, make_client in enumerate((Careful, plain(bookkeeping), Flat, *kept, *map(torch_clients, builds))):
             with self.subTest(index):
                 self.assertEqual(said(make_client), [])
 
@@ -204,13 +217,13 @@ class StateOnTheClient(Case):
             warnings.simplefilter("ignore")
             self.assertEqual(said(torch_clients(build), executor=executor), [])
 
-    def test_four_calls_are_examined_and_no_attribute_is_computed(self):
+    def test_eight_calls_are_examined_and_no_attribute_is_computed(self):
         class Guarded(Plain):
             data = property(lambda _: self.fail("a check has called a property"))
 
         with mock.patch.object(examiner, "Exchanged", wraps=variables.Exchanged) as examined:
-            self.assertEqual(said(Guarded, federated={"clients": 5, "rounds": 4}), [])
-        self.assertEqual(examined.call_count, 4)
+            self.assertEqual(said(Guarded, federated={"clients": 5, "rounds": 5}), [])
+        self.assertEqual(examined.call_count, 8)
 
 
 @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "NOT RUN: executor= needs cloudpickle")
@@ -227,6 +240,19 @@ class SharedVariables(Case):
 
         self.assertEqual(self.said(sharing(sgd)), [])
         self.assert_once(self.said(sharing(lambda model: sgd(model, 0.9))), "the variable optimizer.state.*momentum_buffer.* on executor=")
+
+    def test_counters_and_last_models(self):
+        def count(self, config):
+            self.epochs = getattr(self, "epochs", 0) + 1
+
+        def kept(make_client):
+            clients = [make_client(number) for number in range(3)]
+            return self.said(lambda number: clients[number])
+
+        self.assert_once(kept(plain(count)), r"fit has changed the variable clients\[0\].epochs,")
+        self.assert_once(kept(plain(lambda self, config: setattr(self, "last", self.w.copy()) or self.last is None)), r"clients\[1\].last,")
+        self.assertEqual(kept(plain(lambda self, config: count(self, tributary.client_state()))), [])
+        self.assertEqual(kept(torch_clients(stateless)), [])  # Batch normalization counts in a buffer.
 
     def test_personal_models_of_nodes(self):
         own = [np.zeros(4) for _ in range(3)]

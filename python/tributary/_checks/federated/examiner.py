@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from ..._federated.client_calls import Calls
     from ..._federated.state_files import CallState
 
-CLIENTS = 2  # A process examines the first two calls of this many clients.
+CLIENTS = 2  # A process examines this many clients,
+CALLS = 4  # and this many calls of each, because state can look like a cache for two calls.
 
 
 class Examiner:
@@ -31,7 +32,8 @@ class Examiner:
         self._warn = WarnOnce()
         self._code = UserCode(make_client)
         self._optimizers = OptimizerWatch()
-        self._first_calls: dict[int, Optional[lost_state.Call]] = {}  # by client; None after its second call
+        self._examined: dict[int, int] = {}  # the number of calls, by client
+        self._earlier: dict[int, lost_state.Call] = {}  # what those calls have left
         self._uses_client_state = False
 
     @contextlib.contextmanager
@@ -46,9 +48,9 @@ class Examiner:
             yield results
 
     def _is_to_examine(self, number: int) -> bool:
-        if number in self._first_calls:
-            return self._first_calls[number] is not None
-        return len(self._first_calls) < CLIENTS
+        if number in self._examined:
+            return self._examined[number] < CALLS
+        return len(self._examined) < CLIENTS
 
     @contextlib.contextmanager
     def _examining(self, client: Any, calls: Calls, call: dict, state: CallState, results: list) -> Iterator[None]:
@@ -58,7 +60,7 @@ class Examiner:
         self._code.add(client)
         before = Variables(client, "self", number, code=self._code)
         # The first call of a process may initialize what all later ones use.
-        shared = self._shared_variables(number) if self.argument and self._first_calls else None
+        shared = self._shared_variables(number) if self.argument and self._examined else None
         with self._optimizers.restarted(number, before.optimizers if self._noun == "client" else []) as restarted:
             yield
         exchanged.add(results, returned=True)
@@ -67,11 +69,12 @@ class Examiner:
         this = lost_state.Call.of(before, Variables(client, "self", number, code=self._code), exchanged)
         if shared:
             self._check_shared(shared, exchanged, call)
-        first = self._first_calls.get(number)
-        self._first_calls[number] = None if first else this
+        earlier = self._earlier.get(number)
+        self._earlier[number] = this.following(earlier) if earlier else this
+        self._examined[number] = self._examined.get(number, 0) + 1
         if restarted:
             self._warn_of_loss(f"the state of the optimizer {restarted[0]}", number)
-        elif first and (path := lost_state.lost_between(first, this)):
+        elif earlier and (path := lost_state.lost_between(earlier, this)):
             self._warn_of_loss(path, number)
 
     def _warn_of_loss(self, what: str, number: int) -> None:
@@ -89,8 +92,10 @@ class Examiner:
         return Variables(self._make_client, "make_client", number, through_code=True, code=self._code)
 
     def _check_shared(self, before: Variables, exchanged: Exchanged, call: dict) -> None:
-        changed = exchanged.others(self._shared_variables(call["client"]).changed_since(before))
-        if place := next(iter(before.overwritten(changed)), None):
+        changed = self._shared_variables(call["client"]).changed_since(before)
+        copies = {} if self._uses_client_state else exchanged.second_copies(changed, before)
+        suspects = before.overwritten(exchanged.others(changed) | copies, integers=not self._uses_client_state)
+        if place := next(iter(suspects), None):
             self._warn.about(
                 "shared variable",
                 f"{self._noun} {call['client']} in round {call['round']}: fit has changed the variable {place.path}, "

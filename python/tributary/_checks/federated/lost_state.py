@@ -17,17 +17,19 @@ class Call(NamedTuple):
     @classmethod
     def of(cls, before: Variables, after: Variables, exchanged: Exchanged) -> "Call":
         """A new array counts only if it is like the model's, because others are usually batches or caches."""
+        changed = after.changed_since(before)
         changes = {
             place: x
-            for place, x in exchanged.others(after.changed_since(before)).items()
+            for place, x in (exchanged.others(changed) | exchanged.second_copies(changed, before)).items()
             if (x.kind == SCHEDULE and place in before.found)
-            or (x.kind == ARRAY and (place.model or _had_array(before, place) or x.shape in exchanged.shapes))
+            or (x.kind == ARRAY and (place.model or before.has_array(place) or x.shape in exchanged.shapes))
         }
         return cls(before.found, {place: x for place, x in changes.items() if ".state[key " not in place.path})
 
-
-def _had_array(variables: Variables, place: Place) -> bool:
-    return place in variables.found and variables.found[place].kind == ARRAY
+    def following(self, earlier: "Call") -> "Call":
+        """Returns this call, with those changes of an earlier one that it has neither found nor replaced."""
+        lost = {place: x for place, x in earlier.changes.items() if not _is_kept(x, self.before.get(place))}
+        return self._replace(changes=lost | self.changes)
 
 
 def lost_between(first: Call, second: Call) -> Optional[str]:

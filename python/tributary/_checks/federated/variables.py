@@ -15,7 +15,7 @@ from typing import Any, Iterable, NamedTuple, Optional
 
 from ..._base.inspection import attributes_of, is_torch_client, operands_in, words_in
 from ..._base.script_files import UserCode
-from .values import ARRAY, FLOAT, GENERATOR, OTHER, SCHEDULE, Fingerprint, fingerprint
+from .values import ARRAY, FLOAT, GENERATOR, INTEGER, OTHER, SCHEDULE, Fingerprint, fingerprint
 
 VALUES = 20_000  # A search ends after this many values.
 ITEMS = 1000  # It reads this many items of a container,
@@ -61,6 +61,10 @@ class Variables:
         search = _Search(self, client, through_code, large_items, code or UserCode())
         search.run(root, Place(name))
 
+    def has_array(self, place: Place) -> bool:
+        """Reports whether a place holds an array of floats."""
+        return place in self.found and self.found[place].kind == ARRAY
+
     def changed_since(self, before: "Variables") -> dict[Place, Fingerprint]:
         """Returns the values that are new, or differ from those that the same places had before."""
         return {
@@ -69,12 +73,12 @@ class Variables:
             if place not in before.found or before.found[place].digest != now.digest
         }
 
-    def overwritten(self, changed: dict[Place, Fingerprint]) -> dict[Place, Fingerprint]:
-        """Returns those later changes that are neither new values, as in a cache, nor integers, as in a counter."""
+    def overwritten(self, changed: dict[Place, Fingerprint], integers: bool = False) -> dict[Place, Fingerprint]:
+        """Returns those later changes that are no new values, as in a cache. Python's integers count only if asked."""
         return {
             place: now
             for place, now in changed.items()
-            if now.kind in (ARRAY, FLOAT, GENERATOR)
+            if (now.kind in (ARRAY, FLOAT, GENERATOR) or (integers and now.kind == INTEGER))
             and (was := self.found.get(place))
             and (was.kind, was.shape) == (now.kind, now.shape)
         }
@@ -86,7 +90,8 @@ class Exchanged:
     def __init__(self, model_size: int) -> None:
         self.shapes: set[tuple] = {(model_size,)}
         self._digests: set[int] = set()
-        self._returned: set[int] = set()
+        self._received: set[int] = set()
+        self._returned: collections.Counter[int] = collections.Counter()
         self._model_size = model_size
         self._has_seen_model = False
 
@@ -96,6 +101,23 @@ class Exchanged:
         self.shapes.update(x.shape for x in arrays)
         self._digests.update(x.digest for x in arrays)
         self._returned.update(x.digest for x in arrays if returned)
+        self._received.update(x.digest for x in arrays if not returned)
+
+    def second_copies(self, changed: dict[Place, Fingerprint], before: Variables) -> dict[Place, Fingerprint]:
+        """Returns the changed arrays that hold trained values which the model, in other memory, holds too.
+
+        The model is the first holder, and one that was there before the call comes before a new one.
+        """
+        holders: dict[int, list[int]] = collections.defaultdict(list)
+        copies = {}
+        for place in sorted(changed, key=lambda place: not before.has_array(place)):
+            x = changed[place]
+            is_trained = x.kind == ARRAY and x.digest in self._returned and x.digest not in self._received
+            if is_trained and x.address not in holders[x.digest]:
+                holders[x.digest].append(x.address)
+                if len(holders[x.digest]) > self._returned[x.digest]:
+                    copies[place] = x
+        return copies
 
     def others(self, changed: dict[Place, Fingerprint]) -> dict[Place, Fingerprint]:
         """Returns the changed values that are neither among the exchanged arrays nor a part of the model.
