@@ -37,6 +37,7 @@ cluster.close()
 
 func TestBrowserWaitingRound(t *testing.T) {
 	b, dir := newTab(t), filepath.Join(t.TempDir(), "study")
+	web := start(t, "web", "ps", "web", filepath.Dir(dir), "--http", "127.0.0.1:0") // This also builds the programs.
 	python := cmp.Or(os.Getenv("PYTHON"), "python3")
 	if exec.Command(python, "-c", "import numpy").Run() != nil {
 		python = "/usr/bin/python3"
@@ -56,7 +57,7 @@ func TestBrowserWaitingRound(t *testing.T) {
 		return err == nil
 	})
 
-	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
+	b.open(web.address())
 	b.eval(`location.hash = '#/run/study'`)
 	b.reads(sentence, `(?s)Waiting for site "island", which has left, in round 3, for \d+ \w+ now.*absent=\["island", "hill"\]`, patience)
 	b.reads("document.body.innerText", `harbour\s+0\s+2\s+is connected\s+island\s+1\s+2\s+awaited, has left\s+hill\s+2\s+none\s+absent`, patience)
