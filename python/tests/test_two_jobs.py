@@ -42,6 +42,21 @@ class TwoJobs(Jobs):
             self.addCleanup(process.kill)
         self.assertEqual(sorted(results.get(timeout=60) for _ in range(2)), [(STEPS, STEPS, True, False), (STEPS, STEPS, True, True)])
 
+    def test_second_job_stores_an_average(self):
+        """No loader begins its units, and its gradients leave during backward()."""
+        results = []
+        for overlap in False, True:
+            critic, generator, average = network(), network(), torch.zeros(6)
+            first = self.wrap(critic, f"critic{overlap}", steps=STEPS)
+            second = self.wrap(generator, overlap, steps=STEPS, store=average, overlap=overlap, settings={"chunk": 8})
+            with warnings():
+                for x, _ in first.loader(numbered(32), 4, seed=0):
+                    self.turn(first, critic, x)
+                    self.turn(second, generator, x)
+                    average.lerp_(generator[0].bias.detach(), 0.5)
+            results.append((second.version, average.tolist()))
+        self.assertEqual(results[1], (STEPS, results[0][1]))
+
     def test_job_that_fell_behind(self):
         """Each restart between the two steps costs the second job a step, also in the last iteration, and it finishes nevertheless."""
         for restarts in (2,), (2, 4, STEPS):
