@@ -54,6 +54,18 @@ class Counted:
             yield batch
 
 
+class Files(Counted):
+    """Its state names only the file, which has three batches."""
+
+    def __init__(self, value, moves=1):
+        self.value, self.moves, self.read = value, moves, 0
+
+    def __iter__(self):
+        while True:
+            self.read += self.moves
+            yield from (torch.tensor([[float(self.value(i))]]) for i in range(3))
+
+
 class UnderTheLauncher(WithJobs):
     servers = 1
 
@@ -91,10 +103,21 @@ class UnderTheLauncher(WithJobs):
         self.assertEqual(self.train(Counted), calm)
         self.assertEqual(self.said("does not repeat"), [])
 
+    def test_coarse_state_in_a_calm_run(self):
+        for value, moves in (lambda i: torch.rand(()), 1), (lambda i: np.random.rand(), 1), (lambda i: random.random(), 1), (lambda i: 1, 1), (int, 0):
+            self.train(lambda *_: Files(value, moves), steps=5)
+            self.new_job()
+        self.train(Counted, steps=5)
+        self.assertEqual(self.said("state_dict()"), [])
+        self.new_job()
+        self.train(lambda *_: Files(int))
+        self.assertEqual(len(self.said("state_dict() was the same before steps 1 and 2")), 1, self.warnings)
+
     def test_data_set_that_differs(self):
         self.train(until=4)
         self.train(DATA + 1)
         self.assertRegex("".join(self.said("does not repeat")), "step 4 .* seed what the script draws")
+        self.assertEqual(self.said("result differs"), [])
 
     def test_what_may_differ_gets_no_warning(self):
         for options in {"store": {"best": 0}}, {"batches": 2}:

@@ -21,6 +21,7 @@ from .takeover import Takeover
 log = logging.getLogger("tributary")
 
 VARIABLE = "TRIBUTARY_RUN_DRILL"
+OTHER_BATCH = "another batch"
 TOLERANCE = 1e-5
 GPU_TOLERANCE = 1e-2  # The order of sums varies from run to run, often in half precision.
 ROUNDING = 0.25  # Kernels that are chosen by timing round differently, and a deep network amplifies that.
@@ -180,7 +181,7 @@ class Drill(Check):
         of_gradients = tolerance if on_cpu or kernels_are_deterministic() else ROUNDING
         found = []
         if first_difference(first["batch"], now["batch"], TOLERANCE):
-            found.append("another batch")
+            found.append(OTHER_BATCH)
         if group := first_difference(first["rates"], now["rates"], TOLERANCE):
             what = group.partition(":")[0]
             found.append(f"the {what} {now['rates'][group][0]:.6g} instead of {first['rates'][group][0]:.6g}")
@@ -191,10 +192,11 @@ class Drill(Check):
         return found
 
     def _fail(self, found: list[str]) -> None:
+        effect = "although its gradient is the same" if found == [OTHER_BATCH] else "so a restart changes the result"
         self._folder.write(
             "differs",
             f"job {self._member.job!r}: drill at step {self._due.step}: a restarted process has "
-            f"{' and '.join(found)}, so a restart changes the result: count steps with opt.version, "
+            f"{' and '.join(found)}, {effect}: count steps with opt.version, "
             "seed what is drawn before the loop, and pass other state of the loop as store= "
             "(which averages tensors over the ranks, so it cannot keep a rank's own hidden state)",
         )

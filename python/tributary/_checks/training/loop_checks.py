@@ -10,6 +10,7 @@ from ..._loop.tensors import ModelTensors
 from .backward_steps import BackwardSteps
 from .changes import Changes
 from .check import Check
+from .coarse_state import CoarseState
 from .conversions import Conversions
 from .drill import Drill
 from .gradient_check import GradientCheck
@@ -37,6 +38,7 @@ class LoopChecks(Check):
         self.gradients = GradientCheck(member, tensors.named_parameters)
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
+        self.streams = CoarseState(member, description)
         self._checks = [
             EarlierStart(member, description, tensors),
             SharedGPU(member),
@@ -48,6 +50,7 @@ class LoopChecks(Check):
             Overflows(member),
             self.drill,
             RepeatCheck(member, description, notes.untrained, self.drill.steps),
+            self.streams,
             Changes(member, tensors),
             Conversions(member, tensors.named_parameters),
             OtherWorkers(member, notes),

@@ -26,8 +26,8 @@ STEPS = 1 << 16  # A rank's file has a record for each of this many last steps.
 RECORD = struct.Struct("<QI")  # the step plus 1, and the checksum
 
 DIFFERS = (
-    "job %r: its data does not repeat: rank %d has got another batch for step %d than it had before a restart, "
-    "so the result differs from an undisturbed run's: %s"
+    "job %r: its data does not repeat: the batch of rank %d for step %d differs from the one before a restart; "
+    "unless only values differ that the training ignores, such as a random identifier: %s"
 )
 STREAM_ADVICE = (
     "the stream's state_dict() must hold all that its next batches depend on, and often lacks a shuffle buffer; "
