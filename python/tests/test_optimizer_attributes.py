@@ -6,7 +6,7 @@ import unittest
 
 import torch
 
-from own_optimizers import Layers, Members
+from own_optimizers import LARS, Layers, Members
 from test_external import WithJobs, expected, nothing, warnings_logged
 from tributary._wrap.local_optimizers import LocalOptimizers
 from tributary._wrap.object_state import fields_of
@@ -28,6 +28,19 @@ class Resumed(WithJobs):
         self.train(until=5)
         self.assertEqual(self.train(), expected(members(), before_step=nothing))
         self.assertEqual(self.said("Members."), [])
+
+    def test_loaded_optimizer_gets_no_warning(self):
+        def make(model, loads):
+            optimizer = LARS(model.parameters())
+            if loads:
+                optimizer.load_state_dict(optimizer.state_dict())
+            return [optimizer]
+
+        for first in False, True:
+            self.new_job()
+            self.run_job(lambda model: make(model, first), 1, nothing)
+            self.run_job(lambda model: make(model, not first), 2, nothing)
+        self.assertEqual(self.said("defaults"), [])
 
     def test_another_argument_counts_and_is_said_once(self):
         def change(optimizers, step):

@@ -135,7 +135,7 @@ class OneProcess(unittest.TestCase):
             model = Net()
             with mock.patch("tributary._base.once.log") as log:
                 train(model, self.wrap(model, of_class(name)(model), steps=12), other=lambda rank, step: step >= first)
-            self.assertEqual(str(log.warning.call_args_list).count("first gradient"), warnings, (name, first))
+            self.assertEqual(sum("first gradient" in call.args[0] for call in log.warning.call_args_list), warnings, (name, first))
 
     def test_timm(self):
         self.check(lambda model: [Lion(groups(model), lr=0.003)])

@@ -150,6 +150,42 @@ class Rates(Loops):
                     self.train(opt, model, until, lambda: opt.param_groups[0].update(lr=0.04 / (1 + (opt.version if sound else next(count)))))
                 self.assert_warned(lines, *[text] * (not sound))
 
+    def test_restart_where_the_decay_begins(self):
+        rates = [0.01, 0.04, 0.04, 0.04, 0.04, 0.03, 0.02, 0.01, 0.0]
+        for sound in False, True:
+            with warnings() as lines:
+                for until in 5, None:
+                    model, count = network(), itertools.count()
+                    opt = self.wrap(model, sound, steps=9)
+                    self.train(opt, model, until, lambda: opt.param_groups[0].update(lr=rates[opt.version if sound else next(count)]))
+            self.assert_warned(lines, *["computes 0.01 for the next step"] * (not sound))
+
+    def test_warm_up_in_the_first_epoch(self):
+        def run(job, until=None, length=2, ranks=2, decays=True):
+            model = network()
+            opt = self.wrap(model, job, steps=12, ranks=ranks)
+            decay = lr_scheduler.StepLR(opt, 1, 0.5) if decays else None
+            for epoch, batches in opt.epochs(numbered(12 * ranks), 4, seed=0):
+                warm_up = lr_scheduler.LinearLR(opt, 0.25, total_iters=length) if epoch == 0 else None
+                for x, _ in batches:
+                    if opt.version == until:
+                        return opt.close()
+                    self.turn(opt, model, x)
+                    if warm_up:
+                        warm_up.step()
+                if decay:
+                    decay.step()
+            return flat(model).tolist()
+
+        with warnings() as lines:
+            for i, options in enumerate(({}, {"ranks": 1, "decays": False})):
+                for until in 1, 7:
+                    run(i, until, **options)
+                self.assertEqual(run(i, **options), run(f"calm{i}", **options))
+            self.assertEqual(lines, [])
+            run("unfinished", length=9)  # A restart in a later epoch would have the full rate.
+        self.assert_warned(lines, "does not step its scheduler")
+
     def test_rates_loaded_before_wrap(self):
         """They do not change the job's settings, so its tables keep their rates."""
         def run(job, tables, saved=(), until=None, **options):

@@ -7,6 +7,7 @@ import importlib.util
 import json
 import logging
 import pathlib
+import sys
 import unittest
 import warnings
 from unittest import mock
@@ -125,6 +126,20 @@ class Case(InFolder):
 
 
 class StateOnTheClient(Case):
+    def test_installed_project_is_the_users_code(self):
+        class Installed(Plain):
+            __module__ = "study"
+
+            def fit(self, parameters, config):
+                self.velocity = parameters[0] + 7
+                return [parameters[0] + 1], 1, {}
+
+        study = type(sys)("study")
+        study.__file__ = "/env/site-packages/study.py"
+        sys.modules["study"] = study
+        self.addCleanup(sys.modules.pop, "study")
+        self.assertIn("self.velocity", "".join(said(lambda number: Installed(number))))
+
     def test_state_that_a_site_would_keep_is_named(self):
         def lazily(self, config):
             self.variate = getattr(self, "variate", 0) + self.w / 3

@@ -5,20 +5,19 @@ counters. So a description also has the value of each plain attribute at `wrap`,
 """
 
 import json
-import logging
 import re
 import zlib
 from typing import Any, Iterator, NamedTuple, Union
 
 import torch
 
+from .._base.once import WarnOnce
 from .._loop.objects import from_text
-
-log = logging.getLogger("tributary")
 
 LONGEST = 60  # characters of a value; a longer one ends with its checksum
 MOST_NAMED = 4  # attributes in one message
 NOT_PLAIN = "another kind of value"
+ADDED_BY_LOAD = ".defaults['differentiable']"  # Torch's load_state_dict() gives it to every optimizer.
 TAKEN = "job %r continues with other arguments of the optimizer: %s"
 KEPT = (
     "job %r keeps its own value of an attribute of the optimizer that has changed in training or is not plain: %s; "
@@ -53,7 +52,7 @@ class FirstValues:
         self._own = {name: _text(node) for name, node in self._nodes.items()}
         self._first = dict(self._own)  # the job's first values
         self._changed: set[str] = set()  # A counter may return to its first value, and stays in this set.
-        self._logged: set[str] = set()
+        self._warn = WarnOnce()
 
     def add_to(self, tree: dict) -> None:
         """Adds the first values to a description of the present state."""
@@ -74,7 +73,7 @@ class FirstValues:
         for name in sorted({*self._own, *self._first}):
             ours = self._own.get(name, NOT_PLAIN)
             theirs = self._first.get(name, NOT_PLAIN)
-            if ours == theirs:
+            if ours == theirs or (name.endswith(ADDED_BY_LOAD) and {ours, theirs} == {"False", NOT_PLAIN}):
                 continue
             now = _text(places[name].node) if name in places else NOT_PLAIN
             if NOT_PLAIN not in (ours, theirs) and name not in self._changed:
@@ -90,9 +89,8 @@ class FirstValues:
         text = "; ".join(parts[:MOST_NAMED])
         if len(parts) > MOST_NAMED:
             text += f"; and {len(parts) - MOST_NAMED} more"
-        if parts and text not in self._logged:
-            self._logged.add(text)
-            log.warning(message, self._job, text)
+        if parts:
+            self._warn.about(text, message, self._job, text)
 
 
 def _places(tree: dict) -> dict[str, _Place]:

@@ -4,6 +4,8 @@ import contextlib
 import copy
 import gc
 import inspect
+import itertools
+import math
 import warnings
 from typing import Any, Callable, Iterator, NamedTuple, Optional, Sequence
 
@@ -319,6 +321,50 @@ class EpochSchedulers(Schedulers):
         self.remember()
         self._expected = self._counts()
         return True
+
+    def drop_stalled(self) -> Optional[int]:
+        """Lets go of the schedulers that the loop has stepped after each step, and has not since an epoch began.
+
+        Returns the first step of that epoch, or None if there are no such schedulers.
+        """
+        epoch_of = self._epochs.epoch_of
+        if self._expected is None or self._kinds is None or epoch_of(self._step) == epoch_of(self._step - 1):
+            return None
+        stays = [kind or now != then for kind, now, then in zip(self._kinds, self._counts(), self._expected)]
+        if all(stays):
+            return None
+        of_parts = [stay for scheduler, stay in zip(self._schedulers, stays) for _ in _parts(scheduler)]
+
+        def trimmed(saved: _Saved) -> _Saved:
+            return saved._replace(fields=list(itertools.compress(saved.fields, of_parts)))
+
+        self._schedulers = list(itertools.compress(self._schedulers, stays))
+        self._parts = list(itertools.compress(self._parts, of_parts))
+        self._names = list(itertools.compress(self._names, stays))
+        self._kinds = list(itertools.compress(self._kinds, stays))
+        self._expected = list(itertools.compress(self._expected, stays))
+        self._origin = self._first = trimmed(self._origin)
+        self._recent = trimmed(self._recent)
+        self._previous = self._previous and trimmed(self._previous)
+        return self._step
+
+    def start_with(self, found: Sequence[Any]) -> bool:
+        """Reports whether `found` are the remaining schedulers, and give the last step's rates by themselves.
+
+        That is what a restarted process does. Later moves then begin with the same rates as there.
+        """
+        if set(map(id, found)) != set(map(id, self._schedulers)) or len(self._origin.momenta) != len(self._cycled()):
+            return False
+        now = self._save()
+        self._restore(self._origin)
+        own = last_rates(found)
+        for group in self._groups():
+            write(group, "lr", own.get(id(group), [float(group.get("initial_lr", group["lr"]))])[-1])
+        self._origin = self._first = self._save()
+        self.move(self._recent.step)
+        same = all(math.isclose(g["lr"], lr, rel_tol=1e-9) for g, lr in zip(self._groups(), self._recent.rates))
+        self._restore(now)
+        return same
 
     def _pass(self, step: int) -> None:
         by_epoch = [s for s, per_epoch in zip(self._schedulers, self._kinds or ()) if per_epoch]

@@ -9,6 +9,7 @@ from ..._loop.notes import Notes
 # The first rate of a process has jumped if it has moved by more than JUMP times the last change, plus SLACK of itself.
 JUMP = 10
 SLACK = 0.02
+FIRST_STEPS = 2  # A further note has the rates that the loop has set in these steps of the job.
 
 
 class RateCheck:
@@ -27,6 +28,7 @@ class RateCheck:
         """`key` names the note, and `noun` names the values in a warning."""
         self.ignored: Callable[[], list[int]] = list
         self._key = key
+        self._first_key = f"first {key}"
         self._noun = noun
         self._member = member
         self._due = member.due
@@ -56,16 +58,26 @@ class RateCheck:
         if step == due.step and version == due.version and rates != earlier:
             self._compare(step, earlier, rates, "in its next iteration of that step")
         notes = self._notes.of_rank()
+        if due.step < FIRST_STEPS and not scheduled:
+            notes[self._first_key] = [*notes.get(self._first_key, ())[: due.step], rates]
         noted_at, before, change = notes.get(self._key) or (None, rates, None)
         if noted_at == due.step or (rates == before and change == 0):
             return
         moved = max([abs(a - b) for a, b in zip(before, rates)])
         if step < 0 and noted_at is not None and change is not None:
             explained = scheduled or self._confirmed or (epoch_begins and not self._unset)
+            explained = explained or (change == 0 and self._begins_decay(before, rates))
             usual = JUMP * change * (due.step - noted_at) + SLACK * max(before)
             if moved > usual and not explained and not self._notes.extended_at(due.step):
                 self._compare(due.step - 1, before, rates, "for the next step")
         notes[self._key] = due.step, rates, None if noted_at is None else moved
+
+    def _begins_decay(self, before: list[float], rates: list[float]) -> bool:
+        """Reports whether rates that were constant have fallen, and not to those of a count that has started over."""
+        first = self._notes.of_rank().get(self._first_key, ())
+        iteration = self._due.turn - 1  # A rehearsal may have come before this unit.
+        has_fallen = all(now <= then for now, then in zip(rates, before))
+        return has_fallen and iteration < len(first) and _differing(first[iteration], rates, self.ignored()) is not None
 
     def last_pushed(self) -> dict[int, list[float]]:
         """Returns the rates of the due rank's last push by their step, if the notes have them."""
