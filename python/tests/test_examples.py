@@ -57,7 +57,7 @@ RUNS = {
     "diffusion_steps": Run(f"{DIFFUSION} {SHORT} --scorer points.py:Scorer --scorer-steps {STEPS} --scorer-lr 0.1"),
     "digits": Run(),
     "grpo": Run(),
-    "igb": Run("--epochs 3 --epoch-steps 4", processes=1),
+    "igb": Run("--epochs 3 --epoch-steps 4", processes=1, expects=("store= may lack the update",)),  # It has its own batches.
     "in_context": Run(f"{SHORT} --tasks 4 --length 4", processes=1),
     "llama_fsdp": Run(shortened=True, group=True),
     "lm_acecoder": Run("ACECODER " + SHORT),
@@ -77,7 +77,7 @@ RUNS = {
     "rationales": Run(f"{SHORT} --data reviews.jsonl --held-out reviews-held-out.jsonl --models 2 --samples 10"),
     "rl4co": Run(SHORT),
     "slow": Run("--pause 0", shortened=True),
-    "train": Run(),
+    "train": Run(expects=("this process leads from step",)),
     "trainer": Run(),
     "voice_moe": Run(f"{SHORT} --data {shlex.quote(str(EXAMPLES.parents[1]))}/dataset/digits/digits.csv.gz", processes=1),
 }
