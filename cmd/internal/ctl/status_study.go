@@ -95,6 +95,9 @@ func (c *StatusCmd) printStudy(out io.Writer) error {
 		if x.Absent {
 			text += ", absent"
 		}
+		if !x.AwaitedSince.IsZero() {
+			text += ", awaited"
+		}
 		if x.State != "" {
 			text += "; it " + x.State
 		}
