@@ -15,9 +15,9 @@ import (
 const noRanks = math.MaxUint64 // rankSet.servesFrom of a worker that serves no rank
 
 // askIfMissed asks each shard, once, about its first missing chunk of a version that may have been broadcast before
-// this worker served a rank.
+// this worker served a rank, or before the job resumed.
 func (p *pulls) askIfMissed(v *version) {
-	if !v.broadcast || v.questioned || v.v > p.ranks.servesFrom {
+	if !v.broadcast || v.questioned || v.v > p.ranks.servesFrom && !p.mayBeRestored(v.v) {
 		return
 	}
 	v.questioned = true
@@ -29,6 +29,12 @@ func (p *pulls) askIfMissed(v *version) {
 			p.pull(h, k, r.Lo+i, protocol.AskedFor)
 		}
 	}
+}
+
+// mayBeRestored reports whether some chunks may have version n from the checkpoint of a stop in place. Shards do not
+// broadcast those.
+func (p *pulls) mayBeRestored(n uint64) bool {
+	return p.led.Base.Timeline != 0 && p.plan.Streaming && n <= p.led.Base.Step+1+uint64(p.plan.Staleness)
 }
 
 // handleIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
