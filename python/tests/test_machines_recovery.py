@@ -439,7 +439,7 @@ class FaultyHardware(Machines):
         launchers = self.launch_all(FLAG)
         self.ends(launchers, 1)
         for launcher in launchers:
-            named = re.search(r"not finite on (\S+) \(step 13\) and (\S+) \(step 13\), so the data", launcher.output)
+            named = re.search(r"not finite on (\S+) \(step 13\) and (\S+) \(step 13\); the cause is the data", launcher.output)
             self.assertTrue(named and sorted(named.groups()) == self.hosts, self.outputs())
             self.assertNotIn("may be faulty", launcher.output)
 

@@ -139,29 +139,50 @@ func (q *Quarantine) checkTrial(ctx context.Context, c Cluster) {
 			return
 		}
 	}
+	q.endTrial(e)
+}
+
+// endTrial names the suspected machine, whose step the others have passed.
+func (q *Quarantine) endTrial(e machines.Exclusion) {
 	q.onTrial = false
 	q.m.Say("warning: the hardware of %s may be faulty, because the other machines have computed step %d without a NaN; "+
 		"it only serves until its launcher restarts, so check its GPUs first", e.Host, e.Step)
 }
 
-// Conclude is called when the run ends. It names the machines if several have computed values that are not finite.
+// Conclude is called when the run ends. If several machines have computed values that are not finite, it names them, and
+// says what their steps show about the cause.
 func (q *Quarantine) Conclude(ctx context.Context, c Cluster) {
-	if q.onTrial {
-		q.checkTrial(ctx, c)
-	}
 	v := q.m.view()
 	first := v[q.m.Place].Exclusion
-	var all []string
-	if q.onTrial {
-		all = append(all, describePush(first.Host, first.Halt))
-	}
+	var pushes []string
+	var step uint64 // of the halt that ends the run
 	for _, s := range v {
-		if s.Halt.NotFinite && !(q.onTrial && s.Host == first.Host) {
-			all = append(all, describePush(s.Host, s.Halt))
+		if s.Halt.NotFinite && !first.Excludes(s) {
+			pushes = append(pushes, describePush(s.Host, s.Halt))
+			step = max(step, s.Halt.Step)
 		}
 	}
-	if len(all) > 1 {
-		q.m.Say("gradients were not finite on %s, so the data or the model is at fault, and not one machine", watch.List(all))
+	if q.onTrial && step > first.Step {
+		q.endTrial(first)
+	} else if q.onTrial {
+		q.checkTrial(ctx, c)
+	}
+	if len(pushes) == 0 {
+		return
+	}
+	cause := "the cause is the data or the model, unless each of these machines is faulty"
+	switch {
+	case first.Job == "":
+	case step < first.Step:
+		cause = fmt.Sprintf("step %d was finite when it was first computed, so each of these machines may be faulty", step)
+	case step > first.Step:
+		cause = fmt.Sprintf("the job has since passed step %d, and no other machine has repeated step %d, so its cause is unknown", first.Step, step)
+	}
+	if first.Job != "" {
+		pushes = slices.Insert(pushes, 0, describePush(first.Host, first.Halt))
+	}
+	if len(pushes) > 1 {
+		q.m.Say("gradients were not finite on %s; %s", watch.List(pushes), cause)
 	}
 }
 

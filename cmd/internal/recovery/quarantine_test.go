@@ -109,8 +109,21 @@ func TestSecondMachineWithANaNHaltsTheJob(t *testing.T) {
 		r.trains(10, 13)
 		r.pushNaN(13, 0)
 		r.advance("")
-		r.concludes(map[string]int{"may be faulty": 0, "on c (step 13) and a (step 13), so the data or the model": 1})
+		r.concludes(map[string]int{"may be faulty": 0, "on c (step 13) and a (step 13); the cause is the data or the model, unless": 1})
 	})
+}
+
+func TestNaNsInDifferentStepsAreNotBlamedOnTheData(t *testing.T) {
+	for step, want := range map[uint64]string{11: "step 11 was finite when it was first computed", 14: "the job has since passed step 13"} {
+		inRun(t, 3, func(run *run) {
+			r := run.trainTo13()
+			r.pushNaN(13, 2)
+			r.advance("a and b")
+			r.trains(10, step)
+			r.pushNaN(step, 0)
+			r.concludes(map[string]int{want: 1, "may be faulty": 1, "the data or the model": 0})
+		})
+	}
 }
 
 func TestTwoMachinesWithANaNHaltTheJobAtOnce(t *testing.T) {
@@ -118,7 +131,7 @@ func TestTwoMachinesWithANaNHaltTheJobAtOnce(t *testing.T) {
 		r := run.trainTo13()
 		r.pushNaN(13, 0, 1)
 		r.advance("")
-		r.concludes(map[string]int{"resumes": 0, "on a (step 13) and b (step 13), so the data or the model": 1})
+		r.concludes(map[string]int{"resumes": 0, "on a (step 13) and b (step 13); the cause is the data or the model, unless": 1})
 	})
 }
 
