@@ -59,7 +59,7 @@ spec:
                 labelSelector:
                   matchLabels: {job-name: train}
                   matchExpressions: [{key: batch.kubernetes.io/job-completion-index, operator: In, values: ["0", "1", "2"]}]
-      terminationGracePeriodSeconds: 120 # for a checkpoint
+      terminationGracePeriodSeconds: 600 # for a step and the checkpoint of a large model
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}

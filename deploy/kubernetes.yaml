@@ -108,7 +108,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30 # longer than --leave-timeout, in which the server's jobs move
+      terminationGracePeriodSeconds: 600 # The server exits as soon as its jobs have moved.
       securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints: # the two copies of a checkpoint should be on different machines
         - maxSkew: 1

@@ -16,6 +16,9 @@ func (h *Host) Leave(exits bool, now time.Duration) []Out {
 	if h.flags&roster.Leaving == 0 {
 		h.endIdle()
 	}
+	if h.flags&roster.Exits == 0 {
+		h.movedAt = now
+	}
 	if h.flags |= roster.Leaving; exits {
 		h.flags |= roster.Exits
 	}

@@ -2,9 +2,7 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -29,7 +27,7 @@ func (n *Node) leave(how int32) (left ctl.Drained) {
 	for _, r := range n.runs() {
 		if d := r.host.Load(); d != nil {
 			d.call(func(h *host.Host, now time.Duration) []host.Out {
-				outs := h.Leave(how == exits, now)
+				outs := n.tellToLeave(h, how, now)
 				if what := h.Holds(); what != "" {
 					left.Needs, left.Jobs = append(left.Needs, fmt.Sprintf("job %q needs it for %s", r.rec.Name, what)), append(left.Jobs, r.rec.Name)
 					left.Trouble = cmp.Or(left.Trouble, h.CopyTrouble())
@@ -39,6 +37,14 @@ func (n *Node) leave(how int32) (left ctl.Drained) {
 		}
 	}
 	return left
+}
+
+// tellToLeave passes the node's notice to the host of one job, and makes it leave.
+func (n *Node) tellToLeave(h *host.Host, how int32, now time.Duration) []host.Out {
+	if at := n.lostAt.Load(); at != nil {
+		h.SetNotice(now + time.Until(*at))
+	}
+	return h.Leave(how == exits, now)
 }
 
 // drainLapse is how long after its last request an unfinished drain ends. Tests lower it.
@@ -62,20 +68,5 @@ func (n *Node) stay() {
 	signal(n.retell)
 	for _, d := range n.hosts() {
 		d.call((*host.Host).Stay)
-	}
-}
-
-// Leave moves the node's jobs to other servers. Call it before canceling [Node.Run]. If there is no other server, jobs
-// stop at a checkpoint and resume when a server returns. If ctx is done first or the broker is unreachable, the error
-// lists the remaining jobs, which will see the node's exit as a failure.
-func (n *Node) Leave(ctx context.Context) error {
-	for {
-		needs := n.leave(exits).Needs
-		if len(needs) == 0 {
-			return nil
-		}
-		if !n.opts.Control.Connected() || !ctl.Sleep(ctx, 20*time.Millisecond) {
-			return fmt.Errorf("node %s leaves although %s", n.opts.Name, strings.Join(needs, ", and "))
-		}
 	}
 }

@@ -91,12 +91,13 @@ type Node struct {
 	lock   string      // ID of the lock on the node's folder
 	second atomic.Bool // another process holds the lease and answers for this name
 
-	lease   atomic.Uint64 // fencing token from the last acquisition of the lease
-	retell  chan struct{} // signaled when the lease's value must be updated
-	started atomic.Uint64 // counts the starts of jobs here
-	leaving atomic.Int32  // stays, drains or exits
-	holds   atomic.Int64  // bytes that are reserved for all shards on this node
-	states  atomic.Int64  // bytes of states that those reservations lack; see [stateMemory]
+	lease   atomic.Uint64             // fencing token from the last acquisition of the lease
+	retell  chan struct{}             // signaled when the lease's value must be updated
+	started atomic.Uint64             // counts the starts of jobs here
+	leaving atomic.Int32              // stays, drains or exits
+	lostAt  atomic.Pointer[time.Time] // see [Node.SetNotice]; nil without a notice
+	holds   atomic.Int64              // bytes that are reserved for all shards on this node
+	states  atomic.Int64              // bytes of states that those reservations lack; see [stateMemory]
 
 	whyUnfit atomic.Value // a string; see [Node.unfit]
 

@@ -28,7 +28,7 @@ const renewTokenEvery = 5 * time.Second
 // way is the route for checkpoint transfers from one server. It uses a direct connection while files are being fetched,
 // which avoids the broker and several copies in memory, and otherwise falls back to the broker.
 type way struct {
-	lastPiece atomic.Int64 // the nanoseconds that the last piece of the transfers in progress took
+	lastPiece atomic.Pointer[pieceTimes] // of the transfers in progress; nil before their first piece
 
 	mu    sync.Mutex
 	users int       // transfers in progress; guarded by mu, as are all fields below
@@ -51,15 +51,43 @@ func (t *transfers) enter(to string) *way {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.users++; w.users == 1 {
-		w.lastPiece.Store(0)
+		w.lastPiece.Store(nil)
 	}
 	return w
 }
 
-// patience returns the timeout of a request for a piece. It leaves time for the pieces that are ahead on the link,
-// because a repeated request would make a slow link carry the piece twice.
-func (w *way) patience(shortest time.Duration) time.Duration {
-	return max(shortest, min(2*piecesAtOnce*time.Duration(w.lastPiece.Load()), maxPiecePatience))
+// pieceTimes says when a piece was first requested, and when it arrived.
+type pieceTimes struct{ asked, arrived time.Time }
+
+// noteAnswer records that a piece has arrived which was requested at the given time.
+func (w *way) noteAnswer(asked time.Time) { w.lastPiece.Store(&pieceTimes{asked, time.Now()}) }
+
+// await returns the answer to a request that was just sent, or nil if that seems lost or ctx ends. It leaves time for
+// the pieces that are ahead on the link, because repeated requests would keep a slow link busy with duplicates.
+func (w *way) await(ctx context.Context, answer <-chan *wire.Message, shortest time.Duration, isReliable func() bool) *wire.Message {
+	sent := time.Now()
+	for since := sent; ; {
+		select {
+		case m := <-answer:
+			return m
+		case <-ctx.Done():
+			return nil
+		case <-time.After(shortest):
+		}
+		patience := shortest
+		if isReliable() {
+			patience = directPatience
+		}
+		if last := w.lastPiece.Load(); last != nil {
+			patience = max(patience, min(2*piecesAtOnce*last.arrived.Sub(last.asked), maxPiecePatience))
+			if !last.asked.After(sent) && last.arrived.After(since) {
+				since = last.arrived
+			}
+		}
+		if time.Since(since) >= patience {
+			return nil
+		}
+	}
 }
 
 // connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue

@@ -67,6 +67,8 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) 
 		}
 		if err != nil {
 			d.job.unwritten.failed(d.job.dir, d.id, withOverhead(d.fileBytes), err)
+		} else {
+			d.job.bytesMoved.Store(true)
 		}
 		id, more := x.Cut, x.More
 		d.later(ctx, func() []shard.Out {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/checkpoint"
+	"tributary/cluster/host"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -20,11 +21,13 @@ import (
 
 const (
 	piecesAtOnce = 4 // concurrent requests per file
-	// A request for a piece times out after piecePatience, or up to maxPiecePatience on a slow link. The timeout doubles
-	// with each of the pieceTries attempts.
+	// A request for a piece times out after piecePatience, which doubles with each of the pieceTries attempts. On a slow
+	// link it waits up to maxPiecePatience after the piece before.
 	piecePatience    = time.Second
 	maxPiecePatience = 30 * time.Second
 	pieceTries       = 3
+	// directPatience is how long a live server may take from one piece to the next on a direct connection.
+	directPatience = 10 * time.Second
 )
 
 // transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
@@ -75,6 +78,9 @@ func (t *transfers) give(q *wire.Header) {
 		h.Code, h.Text, piece = wire.ErrGone, err.Error(), nil
 	} else if q.At == 0 {
 		h.Text = o.Direct
+	}
+	if err == nil {
+		t.job.bytesMoved.Store(true)
 	}
 	t.send(o.Data, q.Worker, h, piece)
 }
@@ -128,25 +134,40 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 	defer done()
 	asked := time.Now()
 	for try := range pieceTries {
-		t.send(cmp.Or(way.direct(), t.job.node.opts.Control), from, q, nil)
-		select {
-		case m := <-answer:
-			defer m.Release()
-			if m.Code != wire.OK {
-				return h, errors.New(m.Text)
-			}
-			if size := wire.FileRangeOf(&m.Header).FileSize; size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
-				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, size)
-			}
-			way.lastPiece.Store(int64(time.Since(asked)))
-			_, err := w.WriteAt(m.Tail, int64(at))
-			return m.Header, err
-		case <-time.After(way.patience(t.patience) << try):
-		case <-ctx.Done():
+		conn := way.direct()
+		t.send(cmp.Or(conn, t.job.node.opts.Control), from, q, nil)
+		isReliable := func() bool { return conn != nil && conn.Connected() && t.hears(from) }
+		m := way.await(ctx, answer, t.patience<<try, isReliable)
+		if m != nil {
+			way.noteAnswer(asked)
+			return storePiece(w, m, at)
+		}
+		if ctx.Err() != nil {
 			return h, ctx.Err()
 		}
 	}
 	return h, errors.New("the server does not answer")
+}
+
+// storePiece writes the piece in the reply m to w at byte offset at. It releases m, and returns its header.
+func storePiece(w io.WriterAt, m *wire.Message, at uint64) (h wire.Header, err error) {
+	defer m.Release()
+	if m.Code != wire.OK {
+		return h, errors.New(m.Text)
+	}
+	if size := wire.FileRangeOf(&m.Header).FileSize; size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
+		return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, size)
+	}
+	_, err = w.WriteAt(m.Tail, int64(at))
+	return m.Header, err
+}
+
+// hears reports whether the named server sends heartbeats.
+func (t *transfers) hears(server string) (alive bool) {
+	if d := t.job.host.Load(); d != nil {
+		d.look(func(h *host.Host) { alive = h.Hears(server) })
+	}
+	return alive
 }
 
 // expect registers a request number and returns the channel that receives its reply. The caller must call done to

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"tributary/checkpoint"
 	"tributary/comm"
 	"tributary/comm/wire"
@@ -21,7 +23,8 @@ func (discardAt) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 // The holder's link carries one piece at a time, in virtual time.
 func TestCopyOverSlowLink(t *testing.T) {
 	const pieces = 20
-	for _, megabits := range []time.Duration{1, 2, 8} {
+	for _, c := range []struct{ megabits, files int32 }{{1, 1}, {2, 1}, {8, 1}, {2, 6}, {8, 16}} {
+		megabits := time.Duration(c.megabits)
 		bubble.Test(t, func(t *testing.T) {
 			broker := comm.NewMemory()
 			server := func(name string) (*transfers, comm.Conn) {
@@ -44,10 +47,14 @@ func TestCopyOverSlowLink(t *testing.T) {
 				holder.send(out, "b", h, make([]byte, checkpoint.PieceLen))
 			})
 			noError(t, err)
-			err = receiver.copy(t.Context(), discardAt{}, ledger.Part{}, "a")
+			var copies errgroup.Group
+			for range c.files {
+				copies.Go(func() error { return receiver.copy(t.Context(), discardAt{}, ledger.Part{}, "a") })
+			}
+			err = copies.Wait()
 			<-time.After(time.Hour) // The link sends what was asked for twice.
-			if err != nil || sent.Load() > pieces+2 {
-				t.Errorf("%d Mbit/s: %d pieces were sent for %d: %v", megabits, sent.Load(), pieces, err)
+			if err != nil || sent.Load() > c.files*(pieces+2) {
+				t.Errorf("%d Mbit/s: %d pieces were sent for %d: %v", megabits, sent.Load(), c.files*pieces, err)
 			}
 
 			noError(t, link.Unsubscribe())

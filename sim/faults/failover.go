@@ -40,9 +40,6 @@ func (p *Plan) drawBackups(d *dice) {
 	if d.chance(0.3) { // Make the replication queues so short that they fill up.
 		b.Limits.Inputs, b.Limits.Bytes, b.Lag = 16*d.pick(1, 3), 2000*d.pick(1, 3), min(b.Lag, 50*time.Millisecond)
 	}
-	if p.Memory.Batch == 1 { // With hundreds of batches, the slowest backup makes one checkpoint take minutes.
-		b.Lag = min(b.Lag, 50*time.Millisecond)
-	}
 	if p.Waits.Deadline > 0 { // Under a shorter deadline, no update would ever have passed both replicas in time.
 		p.Waits.Deadline = max(p.Waits.Deadline, job.Duration(500*time.Millisecond+2*b.Lag))
 	}

@@ -58,6 +58,7 @@ func (s *server) saveBatch(k int, o *shard.Out) {
 		}
 		s.unfinished[sh] = sections
 		w.counts.Batches++
+		s.host.BytesMoved(s.clock())
 		s.later(k, sh, w.between(0, w.plan.Faults.Disk/4), func() []shard.Out { return sh.CheckpointSaved(id, 0, s.clock()) })
 	default:
 		s.save(k, id, checkpoint.Encode(sections))

@@ -36,22 +36,16 @@ func (p *Plan) drawMoves(d *dice) {
 }
 
 // leave drains the node's process or, if exits is set, tells it to exit. The process ends when the job no longer needs
-// it or a timeout has passed. A new process starts on the node later.
+// it, or when it gives up. A new process starts on the node later.
 func (n *serverNode) leave(exits bool) {
 	w, s := n.w, n.live()
 	if s == nil || s.leaving {
 		return
 	}
 	s.leaving = true
-	deadline := w.now + 15*time.Second
-	if w.plan.Operator.Alone { // No step may be lost, so --leave-timeout must let a slow backup handle its backlog.
-		deadline += 50 * w.plan.Backups.Lag
-	}
-	if w.plan.Operator.Alone && w.plan.Memory.Batch > 0 { // A checkpoint in batches waits for that backup many times.
-		deadline += 150 * w.plan.Backups.Lag
-	}
-	if !exits && w.operating {
-		deadline = w.now + commandTime
+	givesUp := s.leavePatience(exits)
+	if exits && w.plan.Seed%3 == 0 { // This takes no draw, so the seed's other faults stay.
+		s.host.SetNotice(s.clock() + time.Duration(w.plan.Seed%26)*time.Second)
 	}
 	w.log(n.name, "is leaving")
 	var look func()
@@ -59,7 +53,7 @@ func (n *serverNode) leave(exits bool) {
 		s.doHost(s.host.Leave(exits, s.clock()))
 		switch free := s.host.Holds() == ""; {
 		case s.deposed:
-		case free || w.now > deadline:
+		case free || givesUp():
 			if free {
 				w.counts.Left++
 			}
@@ -70,6 +64,20 @@ func (n *serverNode) leave(exits bool) {
 		}
 	}
 	s.run(look)
+}
+
+// leavePatience returns a function that reports whether a process which begins to leave now has waited long enough.
+// Beside other faults, it may have a --leave-timeout or be killed.
+func (s *server) leavePatience(exits bool) func() bool {
+	w := s.w
+	if exits && w.plan.Operator.Alone {
+		return func() bool { return s.host.MoveStalled(w.audit.committed(&w.auth.led)) }
+	}
+	deadline := w.now + 15*time.Second
+	if !exits && w.operating {
+		deadline = w.now + w.plan.stretch(commandTime)
+	}
+	return func() bool { return w.now > deadline }
 }
 
 // dispensable reports whether every checkpoint file on this node that the job may need is also intact on another node.

@@ -171,7 +171,8 @@ func (w *world) stopAndResume(done func()) {
 // await polls the condition holds every second, and meanwhile sends request, if not nil, to the coordinator. It calls
 // its last argument once the condition is true or commandTime has passed. With Operator.Alone, a timeout fails the run.
 func (w *world) await(holds func() bool, request func(*coord.Coordinator, time.Duration) []coord.Out, then func()) {
-	deadline := w.now + commandTime
+	limit := w.plan.stretch(commandTime)
+	deadline := w.now + limit
 	var look func()
 	look = func() {
 		if request != nil && !holds() {
@@ -184,7 +185,7 @@ func (w *world) await(holds func() bool, request func(*coord.Coordinator, time.D
 			case w.now < deadline:
 				look()
 			case w.plan.Operator.Alone && !w.plan.isPrivate(): // A private job may have run out of privacy budget.
-				w.fail("an operator's command has not completed after %v: %s", commandTime, w.blame())
+				w.fail("an operator's command has not completed after %v: %s", limit, w.blame())
 			default:
 				then()
 			}

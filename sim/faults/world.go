@@ -216,8 +216,8 @@ func (w *world) runUntil(done func() bool) {
 			w.fail("%d events, and no end: messages trigger each other in a loop", storm)
 			return
 		}
-		if w.now > max(w.plan.Faults.Until, w.moved)+patience {
-			w.fail("a wait has not ended %v after the last fault, or step: %s", patience, w.blame())
+		if limit := w.plan.stretch(patience); w.now > max(w.plan.Faults.Until, w.moved)+limit {
+			w.fail("a wait has not ended %v after the last fault, or step: %s", limit, w.blame())
 			return
 		}
 		e.do()
@@ -227,6 +227,15 @@ func (w *world) runUntil(done func() bool) {
 // patience is how long the job may go without ending or making progress, once the faults have ended. It is long because
 // some simulated network links carry only a thousand bytes per second.
 const patience = 5 * time.Minute
+
+// stretch adapts the limit of a wait to the plan. With hundreds of batches, the slowest backup makes one checkpoint take
+// minutes.
+func (p *Plan) stretch(limit time.Duration) time.Duration {
+	if p.Memory.Batch == 1 && p.Backups.Lag > 50*time.Millisecond {
+		return 6 * limit
+	}
+	return limit
+}
 
 // storm limits the number of events. A run reaches it only if messages trigger each other without end.
 const storm = 10_000_000

@@ -126,6 +126,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Checkpoint:
 		c.shards.applyCheckpoint(d)
 		c.timed.applyCheckpoint(d)
+		c.stop.noteSaveTime(c.timed.took)
 	}
 	c.rounds.apply(d, &was)
 	c.report.emitEvents(d, &was, reached)

@@ -42,6 +42,9 @@ func (p *placement) dueFailover(now time.Duration) *ledger.Decision {
 		if p.restarted(o) {
 			f.Cause = ledger.Restarted
 			f.Millis = (now - p.lastHeard(o)).Milliseconds()
+		} else if p.exitsByFailover(o, now) {
+			f.Cause = ledger.Exiting
+			f.Millis = 0
 		} else if !p.suspected(o.Node, now) {
 			continue
 		}
@@ -92,11 +95,25 @@ func (p *placement) noteReplaced(b *roster.Beat) {
 // dispensable reports whether every shard that has a replica on server o has its other replica on a server that is
 // heard. If not, a failover would not let the job continue, and o may yet come back.
 func (p *placement) dispensable(o ledger.Server, now time.Duration) bool {
+	return p.hasPartners(o, func(other ledger.Server) bool { return p.heard(other, now) })
+}
+
+// exitsByFailover reports whether server o is about to exit, and servers that stay have all of its shards. The job then
+// needs no move, which would interrupt its step.
+func (p *placement) exitsByFailover(o ledger.Server, now time.Duration) bool {
+	if s := p.servers.Get(o.Node); s == nil || !s.Is(roster.Exits) || !p.active() || p.led.AtStop() {
+		return false
+	}
+	return p.hasPartners(o, func(other ledger.Server) bool { return p.servers.Get(other.Node).Stays(now) && !p.restarted(other) })
+}
+
+// hasPartners reports whether every shard that has a replica on server o has another one on a server that is usable.
+func (p *placement) hasPartners(o ledger.Server, usable func(ledger.Server) bool) bool {
 	for k := range p.led.Owners {
 		b, has := p.led.Backup(k)
 		owner := p.led.Owner(k)
-		needsPrimary := owner == o && !(has && p.heard(b, now))
-		needsBackup := has && b == o && !p.heard(owner, now)
+		needsPrimary := owner == o && !(has && usable(b))
+		needsBackup := has && b == o && !usable(owner)
 		if needsPrimary || needsBackup {
 			return false
 		}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"slices"
 	"time"
 
 	"tributary/cluster/roster"
@@ -13,6 +14,15 @@ import (
 func (p *placement) canMove(now time.Duration) bool {
 	_, err := p.fitShards(len(p.shards.all), p.led.Newest(), now)
 	return err == nil
+}
+
+// movingOwners is [placement.ownersThat] without the servers that a failover is about to take out.
+func (p *placement) movingOwners(f roster.Flag, now time.Duration) []string {
+	if p.led.Backups != nil && !p.servers.Gathered(now) {
+		return nil // The servers of the other replicas may not have been heard yet.
+	}
+	failsOver := func(node string) bool { return p.exitsByFailover(p.byNode[node].process, now) }
+	return slices.DeleteFunc(p.ownersThat(f), failsOver)
 }
 
 // cannotMove explains why the job's shards cannot leave a server that is being drained. It returns "" if they can, or

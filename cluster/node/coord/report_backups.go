@@ -133,6 +133,8 @@ func describeFailure(f *ledger.Failure) string {
 	switch f.Cause {
 	case ledger.Restarted:
 		return f.Node + " restarted"
+	case ledger.Exiting:
+		return f.Node + " announced its exit"
 	case ledger.Unfit:
 		return f.Node + " reported that its disk or its link fails"
 	case ledger.Stalled:

@@ -59,6 +59,17 @@ func (sr *shardReports) lastAdvance() time.Duration {
 	return at
 }
 
+// timeUntil estimates how long the shards need to reach a step, if steps take as long as the latest one.
+func (sr *shardReports) timeUntil(step uint64, now time.Duration) (longest time.Duration) {
+	for i := range sr.all {
+		if s := &sr.all[i]; s.lo < step {
+			open := max(0, s.advanced+s.took-now)
+			longest = max(longest, open+time.Duration(step-s.lo-1)*s.took)
+		}
+	}
+	return longest
+}
+
 // unsavedTo returns the step up to which a new timeline would roll the job back, if it is beyond the latest checkpoint.
 func (sr *shardReports) unsavedTo() uint64 {
 	if sr.led.AtStop() { // The checkpoint also holds the chunks that are ahead.

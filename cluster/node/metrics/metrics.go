@@ -330,6 +330,10 @@ func (m *Recorder) Happened(e watch.Event) {
 	m.lineLocked(m.events, e)
 	m.hist.Note(e)
 	m.unkept = m.unkept || e.Kind == watch.Checkpoint || e.Kind == watch.End
+	if e.Kind == watch.FailedOver { // This coordinator's server may be the one that exits.
+		m.unkept = true
+		m.kept = time.Time{}
+	}
 }
 
 // News returns the changes of the job's history since the given cursor.

@@ -20,6 +20,7 @@ import (
 	"tributary/cluster"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
+	"tributary/cluster/node"
 	"tributary/cluster/prom"
 	"tributary/cmd/internal/cli"
 	"tributary/comm/broker"
@@ -29,18 +30,18 @@ import (
 
 // Cmd is the command `serve`, which runs one parameter server.
 type Cmd struct {
-	Name         string        `help:"Name of this server, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
-	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
-	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path" placeholder:"DIR"`
-	Embed        bool          `help:"Run a broker in this process, too."`
-	LeaseTTL     time.Duration `help:"Time without a heartbeat after which this server gets no new jobs and its name is released." default:"3s"`
-	LeaveTimeout time.Duration `help:"On SIGTERM or Ctrl-C, longest time for moving jobs to other servers, or stopping them at a checkpoint; 0 ends at once." default:"15s"`
-	Capacity     job.Bytes     `help:"Memory for shards, as in 8GiB (default: the limit of this process)." placeholder:"BYTES"`
-	OneMachine   bool          `help:"Assume that all servers share a disk and exit together." hidden:""`
-	Gossip       string        `help:"Join the cluster's gossip, listening here; --join then finds the broker." placeholder:"HOST:PORT"`
-	DirectAt     string        `help:"Listen address for direct connections from workers, unless --direct is off." default:"127.0.0.1:0" placeholder:"HOST:PORT"`
-	EOF          bool          `name:"until-eof" help:"Stop when standard input ends." hidden:""`
-	Slow         int           `help:"Slow shards down by this factor, for tests." default:"1" hidden:""`
+	Name         string         `help:"Name of this server, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
+	Dir          string         `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
+	Report       string         `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path" placeholder:"DIR"`
+	Embed        bool           `help:"Run a broker in this process, too."`
+	LeaseTTL     time.Duration  `help:"Time without a heartbeat after which this server gets no new jobs and its name is released." default:"3s"`
+	LeaveTimeout *time.Duration `help:"On SIGTERM or Ctrl-C, longest time for moving jobs to other servers, or stopping them at a checkpoint; 0 ends at once (default: as long as the move makes progress)." placeholder:"TIME"`
+	Capacity     job.Bytes      `help:"Memory for shards, as in 8GiB (default: the limit of this process)." placeholder:"BYTES"`
+	OneMachine   bool           `help:"Assume that all servers share a disk and exit together." hidden:""`
+	Gossip       string         `help:"Join the cluster's gossip, listening here; --join then finds the broker." placeholder:"HOST:PORT"`
+	DirectAt     string         `help:"Listen address for direct connections from workers, unless --direct is off." default:"127.0.0.1:0" placeholder:"HOST:PORT"`
+	EOF          bool           `name:"until-eof" help:"Stop when standard input ends." hidden:""`
+	Slow         int            `help:"Slow shards down by this factor, for tests." default:"1" hidden:""`
 	metricsFlags
 	listenFlags
 	cli.Trace
@@ -57,8 +58,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	asked := ctx
 	ctx, cancel := cli.UntilEOF(context.WithoutCancel(asked), c.EOF)
 	defer cancel()
+	left := make(chan error, 1)
 	defer context.AfterFunc(asked, func() {
-		c.leave(node.Load(), log)
+		left <- c.leave(node.Load(), log)
 		cancel()
 	})()
 	var err error
@@ -146,23 +148,38 @@ func (c *Cmd) Run(ctx context.Context) error {
 		err = RunNode(ctx, link, o, node.Store)
 		return errors.Join(err, link.Close(), notes.Close())
 	})
-	return g.Wait()
+	err = g.Wait()
+	select {
+	case loss := <-left:
+		return cmp.Or(loss, err)
+	default:
+		return err
+	}
 }
 
-// leave moves the jobs of node n to other servers. n may be nil.
-func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) {
-	if n == nil || c.LeaveTimeout <= 0 || c.OneMachine {
-		return
+// leave moves the jobs of node n to other servers, and returns an error if that loses steps. n may be nil.
+func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) error {
+	limit := c.LeaveTimeout
+	if n == nil || limit != nil && *limit <= 0 || c.OneMachine {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.LeaveTimeout)
-	defer cancel()
+	ctx, howLong := context.Background(), "as long as that makes progress"
+	if limit != nil {
+		var cancel func()
+		ctx, cancel = context.WithTimeoutCause(ctx, *limit, fmt.Errorf("--leave-timeout %v has passed; raise it, or leave it out", *limit))
+		defer cancel()
+		howLong = fmt.Sprintf("up to %v (--leave-timeout)", *limit)
+	}
 	slow := time.AfterFunc(time.Second, func() {
-		fmt.Fprintf(os.Stderr, "%s waits up to %v (--leave-timeout) for its jobs to reach a checkpoint and move\n", c.Name, c.LeaveTimeout)
+		fmt.Fprintf(os.Stderr, "%s waits for its jobs to reach a checkpoint and move, %s\n", c.Name, howLong)
 	})
 	defer slow.Stop()
-	if err := n.Leave(ctx); err != nil {
-		log.Warn("jobs that have not moved continue on their backups, or else from their latest checkpoint", "err", err)
+	err := n.Leave(ctx)
+	if err == nil || errors.Is(err, node.ErrStepsLost) {
+		return err
 	}
+	log.Warn("jobs that have not moved continue on their backups, or else from their latest checkpoint", "err", err)
+	return nil
 }
 
 // RunNode runs a server node on link until ctx is canceled. If the brokers lose the coordination store, it starts a new
