@@ -19,6 +19,7 @@ import time
 from statistics import mean, median
 
 import machines_script
+import notice
 import spot
 import testbed
 from switch import Switch, address
@@ -246,7 +247,7 @@ def run_turns(names: list[str], turns: int, alone: bool) -> None:
 
 
 def main() -> None:
-    known = [*ROWS, *(f"spot:{variant}" for variant in spot.VARIANTS)]
+    known = [*ROWS, *notice.REPLICAS, *(f"spot:{variant}" for variant in spot.VARIANTS)]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--periods", type=int, default=5, help="the periods of three minutes in the row spot")
@@ -264,7 +265,9 @@ def main() -> None:
     testbed.isolate()
     if rows := [name for name in names if name in ROWS]:
         run_turns(rows, args.turns, args.alone)
-    if variants := [name.split(":")[1] for name in names if name not in ROWS]:
+    if rows := [name for name in names if name in notice.REPLICAS]:
+        notice.run(rows, args.turns)
+    if variants := [name.split(":")[1] for name in names if name.startswith("spot:")]:
         spot.run(variants, args.periods)
 
 
