@@ -116,7 +116,7 @@ class Losses(Machines):
 class Signals(Machines):
     def test_one_after_another(self):
         self.prepare(4)
-        a, b, c, d = self.launch_all()
+        a, b, c, d = self.launch_all("--notice", "0s")  # The step waits at the gate.
         self.reach(13)
         self.forget_steps()
         a.process.send_signal(signal.SIGINT)
@@ -138,7 +138,7 @@ class Signals(Machines):
 
     def test_the_printed_command_stops_the_job(self):
         self.prepare(2)
-        a, b = self.launch_all()
+        a, b = self.launch_all("--notice", "6s")
         self.reach(13)
         self.assertIn("fit", self.command(1, *re.search(r"with: \S+ (jobs .*)", b.output)[1].split()))
         b.terminate()

@@ -41,6 +41,10 @@ class OtherExperiment(Invalid):
     """The job has finished with other arguments than the script has."""
 
 
+class Leaving(SystemExit):
+    """The script asked to finish its job after its launcher got a signal. Only the script ends, with this text."""
+
+
 def too_late(job, end, loaded=None):
     """The error for who comes to a job that has ended. `loaded` is the final version, if the model has all of it."""
     more = f"to continue it tributary resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
@@ -52,4 +56,4 @@ def too_late(job, end, loaded=None):
 
 
 KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "other file": OtherFile, "not finite": Invalid,
-         "running": Running}
+         "running": Running, "leaving": Leaving}

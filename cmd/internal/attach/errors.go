@@ -18,6 +18,7 @@ const (
 	errUsage     errorClass = "the request is invalid"
 	errOther     errorClass = "a different job has this name"
 	errOtherFile errorClass = "the learner's file belongs to another job"
+	errLeaving   errorClass = "the launcher is leaving"
 )
 
 // Error implements error.
@@ -47,7 +48,7 @@ var kinds = []struct {
 	{client.ErrDone, "done"}, {client.ErrStopped, "stopped"}, {client.ErrHalted, "halted"}, {client.ErrNotMine, "not mine"},
 	{client.ErrReplaced, "replaced"}, {wire.ErrNotFinite, "not finite"}, {wire.ErrGone, "gone"}, {errOther, "other job"}, {errUsage, "usage"}, {job.ErrSpec, "usage"},
 	{errOtherFile, "other file"}, {client.ErrResubmitted, "other job"}, {client.ErrAmended, "other job"}, {client.ErrPrefixChanged, "halted"},
-	{client.ErrRunning, "running"}, {client.ErrOlderServer, "usage"},
+	{client.ErrRunning, "running"}, {client.ErrOlderServer, "usage"}, {errLeaving, "leaving"},
 }
 
 // hints holds the advice that is appended to errors, by kind.

@@ -16,7 +16,7 @@ import (
 // finish asks the joined job to finish after q.Step updates. It replies with the step at which the job will end, or
 // with 0 if the parent has to pull first, as after a rollback.
 func (s *server) finish(ctx context.Context, q *request) (reply, error) {
-	for {
+	for !s.Journal.folder().IsLeaving() {
 		limited, cancel := context.WithTimeout(ctx, s.Patience)
 		err := admin.Command(limited, comm.Raw(s.Control), s.record, "finish", strconv.FormatUint(q.Step, 10), nil)
 		cancel()
@@ -30,6 +30,18 @@ func (s *server) finish(ctx context.Context, q *request) (reply, error) {
 			return reply{}, cmp.Or(err, waitErr)
 		}
 	}
+	return s.finishWhileLeaving(ctx)
+}
+
+// finishWhileLeaving answers a script that asks to finish while its launcher leaves. Scripts do so when they handle
+// SIGTERM, and that is no early stopping. So the script only leaves, unless the job ends anyway.
+func (s *server) finishWhileLeaving(ctx context.Context) (reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if at, err := s.steps.AwaitEnd(ctx); err == nil {
+		return reply{work: &work{Step: at}}, nil
+	}
+	return reply{}, errLeaving.errorf("job %q is not finished: this process only leaves it, because its launcher is ending", s.record.Name)
 }
 
 // awaitedReply names a job's live workers, and the ones whose gradients the oldest uncommitted step still lacks.

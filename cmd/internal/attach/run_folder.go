@@ -13,6 +13,9 @@ type RunFolder string
 // nameMark is the file of [RunFolder.Name].
 const nameMark = "worker-name"
 
+// leavingMark is the file of [RunFolder.IsLeaving].
+const leavingMark = "leaving"
+
 func limitMark(job string) string { return "share-" + job }
 
 func (j Journal) folder() RunFolder {
@@ -43,6 +46,20 @@ func (f RunFolder) Name() string { return f.read(nameMark) }
 
 // SetName changes [RunFolder.Name].
 func (f RunFolder) SetName(name string) error { return f.write(nameMark, name) }
+
+// IsLeaving reports whether the launcher is ending its scripts, as after a signal.
+func (f RunFolder) IsLeaving() bool {
+	_, err := os.Stat(filepath.Join(string(f), leavingMark))
+	return f != "" && err == nil
+}
+
+// SetLeaving makes [RunFolder.IsLeaving] true. The mark is empty, so it needs no block of a full disk.
+func (f RunFolder) SetLeaving() error {
+	if err := os.MkdirAll(string(f), 0o700); err != nil { // A cleaner of temporary files may have removed the folder.
+		return err
+	}
+	return os.WriteFile(filepath.Join(string(f), leavingMark), nil, 0o600)
+}
 
 func (f RunFolder) read(mark string) string {
 	if f == "" {

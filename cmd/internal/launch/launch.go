@@ -51,6 +51,9 @@ type Cmd struct {
 
 	UntilFinished bool `help:"With a list of machines: wait for lost machines or their replacements, resume or restore the job, and keep trying a script that fails only here."`
 
+	// Notice is nil without the flag.
+	Notice *time.Duration `help:"With a list of machines: the time from SIGTERM to the loss of this machine, which first finishes its step if that leaves enough for the move (default: 25s)." placeholder:"DURATION"`
+
 	// StepTimeout is nil without the flag.
 	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
 
@@ -101,6 +104,10 @@ func (c *Cmd) complete() error {
 			strings.Join(c.GPUs, ","), c.Nproc)
 	case c.UntilFinished && c.list == nil:
 		return errors.New("--until-finished waits for the other machines of a list, and this command has no list")
+	case c.Notice != nil && c.list == nil:
+		return errors.New("--notice is the time in which a machine of a list hands its work over, and this command has no list: leave it out, or list the machines in --machines")
+	case c.notice() < 0:
+		return fmt.Errorf("--notice %v: want a time such as 2m, or 0s to begin the move at once", c.notice())
 	case c.Ranks < 0:
 		return fmt.Errorf("--ranks %d: want 1 or more", c.Ranks)
 	case c.Bundle < 0:

@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/rundir"
 )
@@ -155,14 +156,24 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		})
 	}
 	go watcher.run(ended)
+	// A scheduler may signal the scripts together with their launcher.
+	stopMarking := context.AfterFunc(ctx, func() { l.markLeaving(watcher.folder) })
 	go func() {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
+		stopMarking()
 		stopWorkers()
 		l.notFinite = lastNotFinite(watcher.processes)
 		failure := failureOf(ends, func(job string) bool { return l.hasLeader(ctx, job) })
 		end(cmp.Or(watcher.close(ctx), failure))
 	}()
 	return ended
+}
+
+// markLeaving keeps scripts that react to SIGTERM from finishing their jobs.
+func (l *launcher) markLeaving(folder string) {
+	if err := attach.RunFolder(folder).SetLeaving(); err != nil {
+		l.out.say("warning: a script that stops its training now finishes the job, which more steps then continue: %v", err)
+	}
 }
 
 // keepRunning runs a process, and restarts it after a crash until ctx ends.
@@ -254,7 +265,11 @@ func (l *launcher) runOnce(ctx context.Context, p *process, command, env []strin
 		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = env, stdout.pipe, stderr.pipe
 		group.Add(cmd)
-		cmd.Cancel, cmd.WaitDelay = group.Terminate, killAfter
+		cmd.WaitDelay = killAfter
+		cmd.Cancel = func() error {
+			l.markLeaving(p.folder)
+			return group.Terminate()
+		}
 		err = p.run(cmd)
 	}
 	if !p.python && wasCutShort(err) { // It may be a launcher such as torchrun, whose scripts would keep their GPUs.
