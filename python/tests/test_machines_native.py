@@ -46,7 +46,7 @@ class Native(Machines):
         launchers[2].kill()
         self.reach(9, checkpoint=8)
         launchers[2] = self.launch(2, "--bundle", "4", *flags)
-        self.wait_for_shards(0, range(3))
+        self.says(launchers[2], "resuming at step")
         self.completes(launchers, ranks=12, bundle=4)
 
     @long
