@@ -72,11 +72,10 @@ long-worker: ## every objective on the built-in worker, with planted faults
 long-simulations: ## the simulations, with planted faults
 	$(LONG_TEST) ./sim/...
 
-PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
 # .ci/run has run the whole of a module that does not mention the long tier.
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
 LAUNCHER_MODULES = test_machines% test_launchers test_run test_shared_worker test_hangs test_drill test_last_leader
-RESEARCH_MODULES = test_paper% test_loss% test_preference_scripts test_optex test_ppo_drop
+RESEARCH_MODULES = test_loss% $(EXAMPLE_MODULES)
 LOOP_MODULES = test_differential test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long
 
@@ -87,10 +86,13 @@ long-python-loops: build python-current ## idioms of training scripts, and a few
 	$(LONG_PYTHON) $(LOOP_MODULES)
 
 long-python-research: build python-current ## losses, and the examples from papers
-	$(LONG_PYTHON) $(filter $(RESEARCH_MODULES),$(LONG_MODULES))
+	$(LONG_PYTHON) $(filter-out $(EXAMPLE_MODULES),$(filter $(RESEARCH_MODULES),$(LONG_MODULES)))
+	TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) $(EXAMPLE_MODULES)
 
 long-python-package: build python-current ## trainers, process groups, federated clients, and all other modules
 	$(LONG_PYTHON) $(filter-out $(LAUNCHER_MODULES) $(LOOP_MODULES) $(RESEARCH_MODULES),$(LONG_MODULES))
+
+long-python-old: test-python ## the core of the package with the torch of PYTHON
 
 soak-faults: faults ## make faults
 

@@ -44,6 +44,16 @@ jobs:
         with:
           fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
       - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
+      # Each stage compiles other tests, so it prefers its own cache, and otherwise starts from that of any stage.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            /go/pkg/mod
+          key: go-${{ hashFiles('go.sum') }}-${{ matrix.stage }}-${{ github.sha }}
+          restore-keys: |
+            go-${{ hashFiles('go.sum') }}-${{ matrix.stage }}-
+            go-${{ hashFiles('go.sum') }}-
       - if: contains(matrix.stage, 'python') || matrix.stage == 'long-e2e-storage'
         uses: mamba-org/setup-micromamba@v2
         with:
