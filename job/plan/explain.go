@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"tributary/aggregate"
 	"tributary/job"
@@ -359,9 +360,9 @@ func (p *Pipeline) timedCheckpoints(unit string) string {
 	}
 	switch {
 	case c.After > 0 && p.Spec.CanCheckpointWhileTraining():
-		when = append(when, fmt.Sprintf("after %v without one", c.After))
+		when = append(when, fmt.Sprintf("after %v without one", time.Duration(c.After)))
 	case c.After > 0:
-		when = append(when, fmt.Sprintf("with a pause after %v without one", c.After))
+		when = append(when, fmt.Sprintf("with a pause after %v without one", time.Duration(c.After)))
 	case c.Every == 0:
 		when = append(when, "at the end")
 	}
@@ -432,7 +433,11 @@ func (p *Pipeline) reproducible() []string {
 	if len(why) == 0 {
 		why = append(why, "yes, bit for bit: for any number of shards, servers and workers, any order of arrival, retries and crashes")
 	}
-	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on ranks (%d), batch, seed and chunk length (%d)", s.Numerics(), p.Ranks, p.Layout.ChunkLen),
+	sum := fmt.Sprintf("ranks (%d)", p.Ranks)
+	if s.HasBundles() {
+		sum += fmt.Sprintf(", bundle (%d), bundle_parts (%d), encoding (%s)", p.Bundle, max(1, p.BundleParts), s.Encoding.Push)
+	}
+	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on %s, batch, seed and chunk length (%d)", s.Numerics(), sum, p.Layout.ChunkLen),
 		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")
 }
 
