@@ -20,7 +20,7 @@ from transformers import LlamaConfig, LlamaForCausalLM
 import tributary
 
 SEEDS, RANKS, STEPS, LENGTH = 3, 4, 100, 32
-RATE, WARM_UP = 1e-2, 10  # The rate then falls to zero, since the last steps' noise would otherwise decide the loss.
+RATE, WARM_UP = 3e-3, 10  # At a rate of 1e-2 training is chaotic, so that any rounding changes the loss.
 TEXT = torch.tensor(list(" ".join(" ".join(topics.values()).split()).encode("ascii", "ignore")))
 ROWS = TEXT[: len(TEXT) // LENGTH * LENGTH].view(-1, LENGTH)
 HELD_OUT, TRAINED = ROWS[::50], ROWS[torch.arange(len(ROWS)) % 50 > 0]

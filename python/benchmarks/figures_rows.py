@@ -34,6 +34,12 @@ def machines(*names: str, turns: int, seconds: int) -> Row:
     return Row(f"machines:{names[0]}", command, named([*names, "ddp"], "step", "busiest"), turns, seconds)
 
 
+def notices(seconds: int) -> Row:
+    events = [f"notice:{variant} {event}" for variant in ("default", "replicas") for event in ("power cut", "notice")]
+    command = "python python/benchmarks/bench_machines.py notice --turns 1"
+    return Row("notices", command, named(events, "calm", "lost", "repeated"), turns=1, seconds=seconds)
+
+
 def links(ours: str, baseline: str, seconds: int) -> Row:
     command = f"python python/benchmarks/bench_links.py {ours} {baseline}"
     return Row(f"links:{ours}", command, named([ours, baseline], "step"), turns=2, seconds=seconds)
@@ -59,6 +65,7 @@ def memory(millions: int, seconds: int) -> Row:
 
 ROWS = [
     losses("default", "replicas", "bundle", "torchrun-30s"),
+    notices(seconds=400),
     machines("bf16:default", "bf16:clip", "bf16:external", turns=2, seconds=240),
     machines("4x4", "4x4+4", turns=2, seconds=140),
     machines("overlap", "clip", turns=2, seconds=190),
