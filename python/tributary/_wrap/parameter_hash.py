@@ -9,7 +9,7 @@ import torch
 from ..model import real
 
 ROW = 1 << 15  # words that give one sum
-ROWS_AT_ONCE = 256  # on an accelerator; the CPU takes one row at a time, which stays in its cache
+ROWS_AT_ONCE = 256  # Their products take 64 MiB of the device's memory.
 
 
 class ParameterHash:
@@ -34,15 +34,22 @@ class ParameterHash:
         words, factors = _words(t), self._factors_on(t.device)
         whole = len(words) - len(words) % ROW
         if whole:
-            for rows in words[:whole].view(-1, ROW).split(1 if t.device.type == "cpu" else ROWS_AT_ONCE):
-                yield rows.long().mul_(factors).sum(1)
-        yield (words[whole:] * factors[: len(words) - whole]).sum(0, keepdim=True)
+            for rows in words[:whole].view(-1, ROW).split(ROWS_AT_ONCE):
+                yield _row_sums(rows, factors)
+        yield _row_sums(words[None, whole:], factors[: len(words) - whole])
 
     def _factors_on(self, device: torch.device) -> torch.Tensor:
         if device not in self._factors:
             factors = np.frombuffer(hashlib.shake_128(b"parameters").digest(8 * ROW), np.int64) | 1
             self._factors[device] = torch.from_numpy(factors).to(device)
         return self._factors[device]
+
+
+def _row_sums(rows: torch.Tensor, factors: torch.Tensor) -> torch.Tensor:
+    if rows.device.type == "cpu":  # Numpy needs no memory for the products, and is several times faster.
+        words = torch.from_dlpack(rows).numpy()  # Torch cannot resize a storage that numpy has seen directly.
+        return torch.from_numpy(np.einsum("ij,j->i", words, factors.numpy()))
+    return rows.long().mul_(factors).sum(1)
 
 
 def _words(t: torch.Tensor) -> torch.Tensor:
