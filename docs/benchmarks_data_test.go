@@ -13,14 +13,20 @@ import (
 type measurements struct {
 	t *testing.T
 
+	measuredSystem
+	Rows map[string]measuredRow
+}
+
+// measuredSystem describes the program and the computer of one run of `make figures`.
+type measuredSystem struct {
 	Version, Processor, Torch string
 	Cores                     int
 	MemoryGiB                 int `json:"memory_gib"`
-	Rows                      map[string]measuredRow
 }
 
 // measuredRow is one command, which has measured some variants and their baseline in each run.
 type measuredRow struct {
+	System   measuredSystem // zero if the latest run has measured the row
 	Settings map[string]any
 	Runs     []struct {
 		BusyShare float64 `json:"busy_share"`

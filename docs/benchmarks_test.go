@@ -1,7 +1,9 @@
 package docs
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,7 +22,7 @@ func TestBenchmarkTables(t *testing.T) {
 		"../README.md": {"headline": m.headline()},
 		"benchmarks.md": {
 			"system": m.system(), "steps": m.steps(), "machines": m.machines(), "links": m.links(),
-			"losses": m.losses(), "memory": m.memory(),
+			"losses": m.losses(), "notices": m.notices(), "memory": m.memory(),
 		},
 	} {
 		text := measuredPart.ReplaceAllStringFunc(read(t, page), func(old string) string {
@@ -58,8 +60,20 @@ func (t *table) add(cells ...any) {
 }
 
 func (m *measurements) system() string {
-	return fmt.Sprintf("Version %s was measured with torch %s, on Linux with %d GiB and %d cores of this processor:\n%s. "+
-		"Before each run, the cores were at most %.0f %% busy.\n", m.Version, m.Torch, m.MemoryGiB, m.Cores, m.Processor, 100*m.busiest())
+	var systems []measuredSystem
+	rows := map[measuredSystem][]string{}
+	for _, name := range slices.Sorted(maps.Keys(m.Rows)) {
+		s := cmp.Or(m.Rows[name].System, m.measuredSystem)
+		if rows[s] == nil {
+			systems = append(systems, s)
+		}
+		rows[s] = append(rows[s], "`"+name+"`")
+	}
+	t := newTable(4, "version", "torch", "Linux on", "rows")
+	for _, s := range systems {
+		t.add(s.Version, s.Torch, fmt.Sprintf("%s, %d cores, %d GiB", s.Processor, s.Cores, s.MemoryGiB), strings.Join(rows[s], ", "))
+	}
+	return fmt.Sprintf("%s\nBefore each run, the cores were at most %.0f %% busy.\n", t, 100*m.busiest())
 }
 
 func (m *measurements) headline() string {
@@ -67,9 +81,9 @@ func (m *measurements) headline() string {
 	add := func(setting, row, ours, baseline, baselineWhat string) {
 		t.add(setting+"; "+m.model(row), baselineWhat, m.values(row, baseline+" step").over(m.values(row, ours+" step")))
 	}
-	add("4 machines of 4 processes", "machines:4x4", "4x4", "ddp", "DDP")
-	add("4 machines of one process, with a backward pass", "machines:overlap", "overlap", "ddp", "DDP")
-	add("the same with an optimizer that runs in the workers", "machines:external:overlap", "external:overlap", "ddp", "DDP")
+	add("bfloat16 on 4 machines of 2 processes", "machines:bf16:default", "bf16:default", "ddp", "DDP")
+	add("the same with an optimizer that runs in the workers", "machines:bf16:default", "bf16:external", "ddp", "DDP")
+	add("float32 on 4 machines of one process", "machines:overlap", "overlap", "ddp", "DDP")
 	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with `--replicas 2`; %s", m.setting("losses", "period")/60, m.model("losses")),
 		"DDP without failures", m.keptSpeed("spot:replicas"))
 	t.add("the same with `--replicas 2 --bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
@@ -99,6 +113,9 @@ func (m *measurements) machines() string {
 		ours, ddp := m.values(row, name+" step"), m.values(row, "ddp step")
 		t.add("`"+name+"`", setting, len(ours), ours, ddp, ddp.over(ours), m.values(row, name+" busiest"), m.values(row, "ddp busiest"))
 	}
+	add("bf16:default", "bf16:default", "[bfloat16](#models-in-bfloat16) on 4 machines of 2 processes")
+	add("bf16:default", "bf16:clip", "the same, and `clip=` shortens every gradient")
+	add("bf16:default", "bf16:external", "as `bf16:default`, with AdamW in the workers")
 	add("4x4", "4x4", "4 machines of 4 processes")
 	add("4x4", "4x4+4", "the same, and 4 machines that only serve")
 	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
@@ -151,6 +168,17 @@ func (m *measurements) losses() string {
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
 		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s",
 		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t)
+}
+
+func (m *measurements) notices() string {
+	t := newTable(2, "row", "event", "runs", "calm step, s", "lost time, s", "batches begun again")
+	for _, variant := range []string{"notice:default", "notice:replicas"} {
+		for _, event := range []string{"power cut", "notice"} {
+			of := func(quantity string) sample { return m.values("notices", variant+" "+event+" "+quantity) }
+			t.add("`"+variant+"`", event, len(of("lost")), of("calm"), of("lost"), of("repeated").median())
+		}
+	}
+	return fmt.Sprintf("The model has %s, and the notice lasts %g s.\n\n%s", m.model("notices"), m.setting("notices", "notice"), t)
 }
 
 func (m *measurements) memory() string {
