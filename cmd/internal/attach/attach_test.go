@@ -1,57 +1,16 @@
 package attach
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
 
-	"tributary/cluster/authority"
-	"tributary/job/jobfile"
+	"tributary/client"
 )
-
-// socket is a parent whose requests are all written in advance.
-type socket struct {
-	io.Reader
-	bytes.Buffer
-}
-
-func (s *socket) Read(b []byte) (int, error) { return s.Reader.Read(b) }
-
-// talk returns the replies to some lines, without a cluster.
-func talk(t testing.TB, lines string) (out []reply, err error) {
-	s := &socket{Reader: strings.NewReader(lines)}
-	err = Serve(context.Background(), Options{Socket: s, Logger: slog.New(slog.DiscardHandler),
-		Authority: func(context.Context) (authority.Authority, error) { return nil, errors.New("no authority") }})
-	for d := json.NewDecoder(&s.Buffer); ; {
-		var r struct{ Error, Kind string }
-		if d.Decode(&r) != nil {
-			return out, err
-		}
-		out = append(out, reply{Error: r.Error, Kind: r.Kind})
-	}
-}
-
-func TestServeRefuses(t *testing.T) {
-	got, err := talk(t, "{}\n[1]\nnot JSON\n{\"op\":\"push\",\"rank\":-1}\n{\"op\":\"open\",\"job\":{\"nme\":\"x\"}}\n{\"op\":\"open\",\"job\":{}}\n")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, want := range []string{"no operation", "cannot unmarshal", "invalid character", "before open", "nme", "no authority"} {
-		if i >= len(got) || !strings.Contains(got[i].Error, want) {
-			t.Errorf("answer %d: %+v, want something about %q", i, got, want)
-		}
-	}
-	if _, err := talk(t, strings.Repeat("x", maxLine+1)); err == nil {
-		t.Error("an endless line was read")
-	}
-}
 
 // The Python package and this program are changed together.
 func TestProtocolOfPackage(t *testing.T) {
@@ -59,60 +18,68 @@ func TestProtocolOfPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := fmt.Sprintf("\nPROTOCOL = %d\n", protocol); !strings.Contains(string(text), want) {
+	if want := fmt.Sprintf("\nPROTOCOL = %d\n", Protocol); !strings.Contains(string(text), want) {
 		t.Errorf("python/tributary/worker.py lacks %q", want)
 	}
 }
 
-func FuzzServe(f *testing.F) {
-	f.Add(`{"op":"open","job":{"name":"x","model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]},"data":{"name":"none"}},"worker":"w","values":true}`)
-	f.Add(`{"op":"push","rank":1e99,"state":"AA=="}`)
-	f.Fuzz(func(t *testing.T, line string) { talk(t, line+"\n") })
+func TestParentLearnsThatItsJobWasSubmittedAgain(t *testing.T) {
+	if kind := KindOf(fmt.Errorf("job %w", client.ErrResubmitted)); kind != "other job" {
+		t.Errorf("got %+v, want the kind that Python raises as JobDiffers", kind)
+	}
 }
 
-func TestSameJob(t *testing.T) {
-	const a = `{"name":"x","steps":5,"optimizer":{"rule":"sgd","hyper":{"lr":1}},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`
-	for b, want := range map[string]string{
-		a:                                       "",
-		strings.Replace(a, `"steps":5,`, "", 1): "", // A field that the parent omits may have any value.
-		strings.Replace(a, `"steps":5`, `"steps":6`, 1): "steps is 5 there and 6 here",
-		strings.Replace(a, `[2]`, `[3]`, 1):             "tensor w has shape [2] there and [3] here",
-		strings.Replace(a, `"lr":1`, `"lr":2`, 1):       "optimizer.hyper.lr is 1 there and 2 here",
-		strings.Replace(a, `,"hyper":{"lr":1}`, "", 1):  `optimizer.hyper is {"lr":1} there and not given here`,
+type echo struct {
+	Text     string   `json:"text,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// talk returns what a service with an operation of each kind answers to some lines.
+func talk(t *testing.T, lines string) (string, error) {
+	var out strings.Builder
+	c := NewConn(struct {
+		io.Reader
+		io.Writer
+	}{strings.NewReader(lines), &out}, nil, nil)
+	ops := Operations{
+		"echo": Ask(func(_ context.Context, q *echo) (echo, error) {
+			for _, text := range q.Warnings {
+				c.Warn(text)
+			}
+			return echo{Text: q.Text}, nil
+		}),
+		"nil":     Ask(func(context.Context, *None) (*echo, error) { return nil, nil }),
+		"guarded": Do[None](nil, func(op string) error { return ErrOther.Errorf("no %s", op) }),
+		"notify":  Notify(func(context.Context, *None) error { return ErrUsage }),
+		"dismiss": Do(func(ctx context.Context, _ *None) error { c.Dismiss(errors.New("out")); return ctx.Err() }),
+		"calls": WithCalls(func(_ context.Context, answers <-chan string, _ *None) (echo, error) {
+			return echo{Text: <-answers}, nil
+		}),
+	}
+	err := c.Serve(t.Context(), nil, Service{Operations: ops, Failed: func(any, error) {}, Explain: func(error) (string, any) { return "!", nil }})
+	return out.String(), err
+}
+
+func TestBytesOfReplies(t *testing.T) {
+	for name, c := range map[string]struct{ requests, replies string }{
+		"op in any place":    {`{"op": "echo","text":"a"}|{"text":"b","op":"echo"}`, `{"text":"a"}|{"text":"b"}`},
+		"empty replies":      {`{"op":"nil"}|{"op":"echo"}`, `{}|{}`},
+		"each warning once":  {`{"op":"echo","text":"t","warnings":["a","b","a"]}|{"op":"echo"}`, `{"warning":"a; b","text":"t"}|{}`},
+		"only a warning":     {`{"op":"echo","warnings":["a"]}`, `{"warning":"a"}`},
+		"a guard":            {`{"op":"guarded"}`, `{"error":"no guarded!","kind":"other job"}`},
+		"no reply":           {`{"op":"notify"}|{"op":"nil"}`, `{}`},
+		"a dismissed parent": {`{"op":"dismiss"}|{"op":"nil"}`, `{"error":"out!"}|{"error":"out!"}`},
+		"calls":              {`{"op":"calls"}|a|{"op":"nil"}`, `{"text":"a"}|{"error":"no request may follow \"calls\"!","kind":"usage"}`},
 	} {
-		named := json.RawMessage(b)
-		there, err1 := jobfile.Parse([]byte(a))
-		here, err2 := jobfile.Parse(named)
-		if err := errors.Join(err1, err2); err != nil {
-			t.Fatal(err)
-		}
-		err := sameJob(there, here, named)
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || !errors.Is(err, errOther)) {
-			t.Errorf("%s: %v, want %q", b, err, want)
+		got, err := talk(t, strings.ReplaceAll(c.requests+"|", "|", "\n"))
+		if want := strings.ReplaceAll(c.replies+"|", "|", "\n"); err != nil || got != want {
+			t.Errorf("%s: got %s, %v; want %s", name, got, err, want)
 		}
 	}
 }
 
-// In a new job with fragments, rda works by tensor. The same script can still join a stored job in which it does not.
-func TestSameJobWithRDA(t *testing.T) {
-	named := json.RawMessage(`{"diloco":{},"aggregate":{"rule":"rda"},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`)
-	here, err := jobfile.Parse(named)
-	if err != nil || here.Aggregate.Hyper["by_tensor"] != true {
-		t.Fatalf("%+v, %v: want by_tensor", here, err)
-	}
-	stored := *here
-	stored.Aggregate.Hyper = nil
-	if err := errors.Join(sameJob(here, here, named), sameJob(&stored, here, named)); err != nil {
-		t.Error(err)
-	}
-}
-
-// A parent with an uncompiled model can join a job whose tensors have the names that torch.compile gives them.
-func TestCompiled(t *testing.T) {
-	const named = `{"name":"x","optimizer":{"groups":[{"match":["a.w"],"hyper":{"lr":1}}]},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"a.w","shape":[2]},{"name":"b","shape":[2]}]}}`
-	there, err1 := jobfile.Parse([]byte(strings.ReplaceAll(named, "a.w", "a._orig_mod.w")))
-	here, err2 := jobfile.Parse([]byte(named))
-	if err := errors.Join(err1, err2, sameJob(there, here, json.RawMessage(named))); err != nil {
-		t.Error(err)
+func TestEndlessLineIsRefused(t *testing.T) {
+	if _, err := talk(t, strings.Repeat("x", maxLine+1)); err == nil {
+		t.Error("an endless line was read")
 	}
 }

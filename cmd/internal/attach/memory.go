@@ -2,16 +2,23 @@ package attach
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"os"
 	"unsafe"
 
 	"tributary/client"
-	"tributary/internal/shm"
-	"tributary/optim"
 )
+
+// Memory is the memory that this process shares with its parent, in numbered regions. Any goroutine may use region 0,
+// and only the handlers of requests map further regions.
+type Memory struct {
+	File *os.File // region 0, which the parent has created
+
+	conn       *Conn
+	regions    map[*float32]region // the vectors that the parent has mapped, by the address of their first value
+	lastRegion int                 // the highest region ID assigned so far
+}
 
 // mapping tells the parent to map a part of a file, whose descriptor is sent with the line. A region is a range of the
 // parent's address space. Its first mapping creates the whole region, and later mappings replace parts of it.
@@ -30,97 +37,103 @@ type region struct {
 
 var errMemory = errors.New("attached processes are not supported on this system; Linux and macOS are")
 
-// mapParams tells the parent to map the parameters of the current work, and returns their region.
-func (s *server) mapParams(params []float32) (int, error) {
-	known := s.regions[&params[0]]
-	parts, change := s.worker.Parts(params, known.change)
+// MapParams tells the parent to map parameters that w has pulled, and returns their region.
+func (m *Memory) MapParams(w *client.Worker, params []float32) (int, error) {
+	known := m.regions[&params[0]]
+	parts, change := w.Parts(params, known.change)
 	if change == 0 {
 		return 0, errMemory
 	}
 	if len(parts) > 0 {
-		known = region{cmp.Or(known.id, s.lastRegion+1), change}
-		s.lastRegion = max(s.lastRegion, known.id)
+		known = region{cmp.Or(known.id, m.lastRegion+1), change}
+		m.lastRegion = max(m.lastRegion, known.id)
 	}
 	for _, p := range parts {
-		if err := s.sendMapping(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
+		if err := m.sendMapping(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
 			return 0, err
 		}
 	}
-	s.regions[&params[0]] = known
+	m.regions[&params[0]] = known
 	return known.id, nil
 }
 
-// bufferFor returns the buffer and region for a rank's gradient or other vector (role), and has the parent map it once.
-func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
-	b := s.steps.Buffer(rank, role)
+// MapBuffer has the parent map a buffer for a gradient or another vector once, and returns its region.
+func (m *Memory) MapBuffer(b client.Buffer) (int, error) {
 	if b.FD < 0 {
-		return b.Data, 0, errMemory
+		return 0, errMemory
 	}
-	if _, ok := s.regions[&b.Data[0]]; !ok {
-		s.lastRegion++
-		if err := s.sendMapping(mapping{Region: s.lastRegion, Len: 4 * len(b.Data)}, b.FD); err != nil {
-			return b.Data, 0, err
+	if _, ok := m.regions[&b.Data[0]]; !ok {
+		id, err := m.mapNew(b.FD, 4*len(b.Data))
+		if err != nil {
+			return 0, err
 		}
-		s.regions[&b.Data[0]] = region{id: s.lastRegion}
+		m.regions[&b.Data[0]] = region{id: id}
 	}
-	return b.Data, s.regions[&b.Data[0]].id, nil
+	return m.regions[&b.Data[0]].id, nil
 }
 
-// freeBuffers frees the gradient buffers that the worker no longer uses, and returns the regions for the parent to
-// unmap.
-func (s *server) freeBuffers() (regions []int) {
-	s.steps.FreeBuffers(func(b client.Buffer) {
-		if r, mapped := s.regions[&b.Data[0]]; mapped {
-			regions = append(regions, r.id)
-			delete(s.regions, &b.Data[0])
-		}
-	})
-	return regions
+// Forget drops a buffer that is being freed. It returns the region for the parent to unmap, if the parent has mapped it.
+func (m *Memory) Forget(b client.Buffer) (id int, mapped bool) {
+	r, mapped := m.regions[&b.Data[0]]
+	delete(m.regions, &b.Data[0])
+	return r.id, mapped
 }
 
-// sendMapping sends m to the parent, and passes the file descriptor fd with it over the Unix socket.
-func (s *server) sendMapping(m mapping, fd int) error { return s.sendFile(reply{Map: &m}, fd) }
+// mapNew has the parent map the first bytes of a file as a new region.
+func (m *Memory) mapNew(fd, bytes int) (int, error) {
+	m.lastRegion++
+	return m.lastRegion, m.sendMapping(mapping{Region: m.lastRegion, Len: bytes}, fd)
+}
 
-// sendFile sends a line with a file descriptor.
-func (s *server) sendFile(r reply, fd int) error {
-	to, ok := s.Socket.(*net.UnixConn)
-	if !ok {
-		return errMemory
+// sendMapping sends part to the parent, and passes the file descriptor fd with it over the Unix socket.
+func (m *Memory) sendMapping(part mapping, fd int) error {
+	return m.conn.sendFile(header{Map: &part}, fd)
+}
+
+// Read fills b from a byte offset of region 0.
+func (m *Memory) Read(b []byte, at int64) error {
+	_, err := m.File.ReadAt(b, at)
+	return memoryError(err)
+}
+
+// Write copies b to a byte offset of region 0.
+func (m *Memory) Write(b []byte, at int64) error {
+	_, err := m.File.WriteAt(b, at)
+	return memoryError(err)
+}
+
+// Size returns the length of region 0 in bytes.
+func (m *Memory) Size() (int64, error) {
+	info, err := m.File.Stat()
+	if err != nil {
+		return 0, memoryError(err)
 	}
-	line, err := json.Marshal(r)
+	return info.Size(), nil
+}
+
+// Clear releases the pages of region 0, which keeps its size.
+func (m *Memory) Clear() error {
+	size, err := m.Size()
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return shm.Send(to, append(line, '\n'), fd)
+	return memoryError(errors.Join(m.File.Truncate(0), m.File.Truncate(size)))
 }
 
-// share makes x readable for the parent, and returns its region. The parameters of the current work are mapped without
-// a copy. Any other vector is copied to region 0, the file Options.Memory.
-func (s *server) share(x []float32) (int, error) {
-	if unsafe.SliceData(x) == unsafe.SliceData(s.now.Params) {
-		return s.mapParams(x)
-	}
-	if _, err := s.Memory.WriteAt(raw(x), 0); err != nil {
-		return 0, fmt.Errorf("memory shared with the parent: %w", err)
-	}
-	return 0, nil
+// Map gives region 0 a size in bytes, and maps all of it into this process until [Unmap] is called.
+func (m *Memory) Map(size int) ([]byte, error) {
+	b, err := growAndMap(m.File, size)
+	return b, memoryError(err)
 }
 
-// freeValues releases the pages of shared memory that held the initial parameters. The file keeps its size.
-func (s *server) freeValues() error {
-	info, err := s.Memory.Stat()
+func memoryError(err error) error {
 	if err == nil {
-		err = errors.Join(s.Memory.Truncate(0), s.Memory.Truncate(info.Size()))
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("memory shared with the parent: %w", err)
-	}
-	return nil
+	return fmt.Errorf("memory shared with the parent: %w", err)
 }
 
-// raw returns the bytes of x without copying them.
-func raw(x []float32) []byte {
+// Raw returns the bytes of x without copying them.
+func Raw(x []float32) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(x))), 4*len(x))
 }

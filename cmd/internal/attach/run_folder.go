@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,7 +19,8 @@ const leavingMark = "leaving"
 
 func limitMark(job string) string { return "share-" + job }
 
-func (j Journal) folder() RunFolder {
+// Folder returns the folder that holds the journal.
+func (j Journal) Folder() RunFolder {
 	if j == "" {
 		return ""
 	}
@@ -43,6 +45,10 @@ func (f RunFolder) ClearLimit(job string) {
 
 // Name returns the launcher's lasting name, or "". See [ProcessName].
 func (f RunFolder) Name() string { return f.read(nameMark) }
+
+// ProcessName returns the name of a launcher's process in a job with on_loss: wait. Such a job keeps a lost worker's
+// ranks for that name. A worker that the launcher's processes share has the launcher's own name.
+func ProcessName(launcher string, index int) string { return fmt.Sprintf("%s-%d", launcher, index) }
 
 // SetName changes [RunFolder.Name].
 func (f RunFolder) SetName(name string) error { return f.write(nameMark, name) }

@@ -1,205 +1,96 @@
 package attach
 
 import (
+	"bufio"
+	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"sync"
-	"time"
-
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-
-	"tributary/cluster/admin"
-	"tributary/cmd/internal/sitelink"
-	"tributary/comm"
-	"tributary/internal/pieces"
-	"tributary/job"
-	"tributary/sim/federated"
-	"tributary/watch"
+	"io"
 )
 
-// serveSites runs a simulation whose clients are real sites, and then offers them the final parameters.
-func (p *parent) serveSites(ctx context.Context, q *request) (r reply, err error) {
-	if err := checkSiteNames(q.Sites); err != nil {
-		return r, errUsage.wrap(err)
-	}
-	s := &siteServer{remoteSites: remoteSites{parent: p, names: q.Sites, collects: slices.Contains(q.Hooks, "aggregate")}, request: q}
-	s.calls, s.fail = context.WithCancelCause(ctx)
-	defer s.fail(nil)
-	return p.runCustom(ctx, q, s)
+// Service is what a [Conn] offers to its parent.
+type Service struct {
+	Operations Operations
+	// Failed is called before a request is refused, unless the operation has begun its calls. request points to the
+	// operation's request type, or is nil if the line was not understood.
+	Failed func(request any, err error)
+	// Explain returns the advice that is appended to the text of err, and a struct with further fields of the refusal.
+	Explain func(err error) (advice string, details any)
 }
 
-func checkSiteNames(names []string) error {
-	if len(names) == 0 || len(names) > maxLanes {
-		return fmt.Errorf("sites has %d names: want 1 to %d", len(names), maxLanes)
-	}
-	for i, name := range names {
-		switch err := comm.ValidToken(name); {
-		case err != nil:
-			return fmt.Errorf("sites: %w", err)
-		case comm.ReservedWorker(name):
-			return fmt.Errorf("sites: the name %q is reserved for servers: choose another", name)
-		case slices.Index(names, name) < i:
-			return fmt.Errorf("sites has %q twice: give each site its own name", name)
+// ErrHandedOver is the error of a handler that has passed the connection to another process, which gives the reply.
+var ErrHandedOver = errors.New("another process serves this parent")
+
+// Serve answers the requests in first, and then the requests from the socket. It returns nil when the parent closes the
+// socket, and [ErrHandedOver] when a handler does.
+func (c *Conn) Serve(ctx context.Context, first []byte, s Service) error {
+	ctx, c.dismiss = context.WithCancelCause(ctx)
+	defer c.dismiss(nil)
+	c.in = bufio.NewScanner(io.MultiReader(bytes.NewReader(first), c.socket))
+	c.in.Buffer(nil, maxLine)
+	for c.in.Scan() {
+		q, err := s.Operations.admit(c.in.Bytes())
+		err = cmp.Or(err, context.Cause(ctx))
+		if err == nil && q.calls {
+			c.serveCalls(ctx, &s, q)
+			break
 		}
-	}
-	return nil
-}
-
-// siteServer makes the parent the server of real sites. It implements [clientHost].
-type siteServer struct {
-	remoteSites
-	request   *request
-	greeting  []byte
-	run       *servedRun
-	reporter  *siteReporter
-	reporting sync.WaitGroup
-}
-
-// admit implements [clientHost].
-func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error) {
-	spec := c.Record.Spec
-	if o := s.request.Simulation; o.Resume && o.Dir != "" { // Otherwise a missing site would show only as another field.
-		if _, err := readServedRun(o.Dir, s.names); err != nil {
+		var reply any
+		if err == nil {
+			reply, err = q.handle(ctx, nil, q.fields)
+		}
+		if errors.Is(err, ErrHandedOver) {
 			return err
 		}
-	}
-	if err := checkCorrects(spec, s.request); err != nil {
-		return err
-	}
-	if e := spec.Encoding; e.Push != job.F32 || e.Pull != job.F32 {
-		s.parent.warn("under run_server, encoding rounds the values as in simulate, but they travel as float32: to save traffic, use tributary.submit")
-	}
-	s.params = len(c.Initial)
-	rec := *c.Record
-	rec.FrozenDigests = s.request.FrozenDigests
-	g := greeting{Script: s.request.ForSites}
-	if g.Record, err = rec.Encode(); err != nil {
-		return err
-	}
-	if s.greeting, err = json.Marshal(g); err != nil {
-		return err
-	}
-	return s.claim(ctx, spec.Name)
-}
-
-// claim reserves the job's name while the run makes calls, unless a stored job or another script has it.
-func (s *siteServer) claim(ctx context.Context, name string) error {
-	store, err := s.parent.Authority(ctx)
-	if err == nil {
-		_, err = admin.Job(ctx, store, name)
-	}
-	noStore := errors.Is(err, jetstream.ErrJetStreamNotEnabled) || errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount) || store == nil && errors.Is(err, nats.ErrNoResponders)
-	switch {
-	case err == nil:
-		return errOther.errorf("the cluster has a submitted job %q: choose another name, or call tributary.delete(%[1]q) first", name)
-	case !errors.Is(err, admin.ErrNoJob) && !noStore:
-		return fmt.Errorf("checking that no job is named %q: %w", name, err)
-	}
-	err = sitelink.Claim(s.calls, comm.Raw(s.parent.Control), name, func() { s.fail(nameServed(name)) })
-	if errors.Is(err, sitelink.ErrNameTaken) {
-		return nameServed(name)
-	}
-	return err
-}
-
-func nameServed(name string) error {
-	return errOther.errorf("a running run_server has the name %q: choose another name, or end that script first", name)
-}
-
-// enter implements [clientHost].
-func (s *siteServer) enter(folder *study) (err error) {
-	if s.run, err = readServedRun(folder.dir, s.names); err != nil {
-		return err
-	}
-	s.run.Sites = s.names
-	if !folder.isComplete() {
-		s.run.Delivered = nil
-	}
-	if err := s.run.save(); err != nil {
-		return err
-	}
-	p := s.parent
-	s.hub, err = sitelink.Listen(sitelink.HubOptions{Conn: p.Control, Job: p.spec.Name, Run: s.run.ID, Sites: s.names,
-		Absent: s.request.Absent, Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker)})
-	if err != nil {
-		return err
-	}
-	s.reporter = newSiteReporter(p, folder.dir)
-	s.reporter.report(s.hub.News()) // This replaces the waits of a script that was killed.
-	s.reporting.Go(func() { s.hub.Report(s.calls, s.reporter.report) })
-	return nil
-}
-
-// openLanes implements [clientHost]. With a lane for each site, no call waits for another one.
-func (s *siteServer) openLanes(states *simulatedStates, _ int) (lanes []federated.Lane, _ error) {
-	s.states = states
-	for range s.names {
-		lanes = append(lanes, &remoteLane{sites: &s.remoteSites})
-	}
-	return lanes, nil
-}
-
-// noteRound implements [clientHost].
-func (s *siteServer) noteRound(x *watch.Round) { s.reporter.noteRound(x, s.names) }
-
-// leave implements [clientHost].
-func (s *siteServer) leave(err error) error {
-	if err == nil {
-		s.reporter.noteEnd()
-		err = s.offerFinal()
-	} else if cause := context.Cause(s.calls); cause != nil {
-		err = cause // The other lanes only repeat it.
-	}
-	s.fail(nil)
-	s.reporting.Wait()
-	s.reporter.report(s.hub.News())
-	_ = s.hub.Close() // It fails only if the connection has ended.
-	return err
-}
-
-// finalPatience limits the time that a connected site has for fetching the final parameters.
-const finalPatience = 10 * time.Minute
-
-// offerFinal sends the parameters in shared memory to the sites that lack them and are not absent. It waits for an
-// unreachable site for timeouts.worker, and warns of the sites that it has not reached.
-func (s *siteServer) offerFinal() error {
-	params := make([]float32, s.params)
-	if err := s.parent.readParams(params); err != nil {
-		return err
-	}
-	head, err := json.Marshal(remoteCall{Method: methodFinal})
-	if err != nil {
-		return err
-	}
-	parts := make([]pieces.Value, parcelParts)
-	parts[headPart] = pieces.NewValue(head)
-	parts[modelPart] = pieces.NewValue(raw(params))
-	var lacking []int
-	for number, name := range s.names {
-		if !slices.Contains(s.run.Delivered, name) && !slices.Contains(s.request.Absent, name) {
-			lacking = append(lacking, number)
-		}
-	}
-	absence := time.Duration(s.parent.spec.Timeouts.Worker)
-	var missed []string
-	for number, delivered := range s.hub.Deliver(s.calls, lacking, parts, absence, max(absence, finalPatience)) {
-		if !delivered {
-			missed = append(missed, s.names[number])
+		if q.noReply {
 			continue
 		}
-		s.run.Delivered = append(s.run.Delivered, s.names[number])
-		if err := s.run.save(); err != nil {
-			s.parent.warn(fmt.Sprintf("the run has finished, but the sites that have its result are not recorded: %v", err))
+		if err != nil {
+			s.Failed(q.fields, err)
+			err = cmp.Or(context.Cause(ctx), err)
+		}
+		if c.answer(&s, reply, err) != nil {
+			return nil
 		}
 	}
-	if len(missed) > 0 {
-		slices.Sort(missed)
-		s.parent.warn(fmt.Sprintf("these sites have not fetched the final parameters: %s; run_server with resume=True offers them again", strings.Join(missed, ", ")))
+	if errors.Is(c.in.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("the parent sent a line of more than %d bytes", maxLine)
 	}
 	return nil
 }
+
+// serveCalls answers a request of [WithCalls]. It refuses all later requests, and returns when the parent closes the socket.
+func (c *Conn) serveCalls(ctx context.Context, s *Service, q request) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	lines := make(chan string, 1)
+	go func() {
+		defer close(lines)
+		defer cancel()
+		for c.in.Scan() {
+			lines <- c.in.Text()
+		}
+	}()
+	reply, err := q.handle(ctx, lines, q.fields)
+	_ = c.answer(s, reply, err) // The parent may be gone.
+	for range lines {
+		_ = c.answer(s, nil, ErrUsage.Errorf("no request may follow %q", q.name))
+	}
+}
+
+// answer sends the reply to a request, or the refusal if err is not nil.
+func (c *Conn) answer(s *Service, reply any, err error) error {
+	if err == nil {
+		return c.Send(reply)
+	}
+	advice, details := s.Explain(err)
+	return c.reply(header{Error: err.Error() + advice, Kind: KindOf(err)}, details)
+}
+
+// Line returns the request that is being handled, as it came. Handlers of [WithCalls] must not call it.
+func (c *Conn) Line() []byte { return c.in.Bytes() }
+
+// Dismiss ends the parent's present request, and refuses it and all later ones with err.
+func (c *Conn) Dismiss(err error) { c.dismiss(err) }

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strconv"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/training"
 )
 
 // hostAccess holds the flags with which a script's child has reached its cluster. A script may name another cluster, or
@@ -23,27 +23,27 @@ type hostAccess struct {
 }
 
 // sharing returns how this child reaches the workers of its launcher, if that holds any.
-func (c *WorkerAttach) sharing() attach.Sharing {
+func (c *WorkerAttach) sharing() training.Sharing {
 	process, err := strconv.Atoi(os.Getenv("TRIBUTARY_LOCAL_RANK"))
 	if err != nil {
-		return attach.Sharing{}
+		return training.Sharing{}
 	}
 	broker := c.Broker
 	broker.Token, broker.GossipKey = "", ""
-	listed := attach.MachinesOfLauncher().HasBrokers(c.NATS)
+	listed := training.MachinesOfLauncher().HasBrokers(c.NATS)
 	if listed {
 		broker.NATS = ""
 	}
 	access, _ := json.Marshal(hostAccess{c.Direct, broker, string(c.Token), string(c.GossipKey), listed}) // Flags always encode.
-	return attach.Sharing{Host: os.Getenv(attach.HostVariable), Process: process, Access: string(access)}
+	return training.Sharing{Host: os.Getenv(training.HostVariable), Process: process, Access: string(access)}
 }
 
 // StartHost starts the workers that the scripts of `tributary run --machines` share.
-func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...any)) (*attach.Host, error) {
-	connect := func(ctx context.Context, encoded string) (attach.Options, io.Closer, error) {
+func StartHost(machines training.Machines, log *slog.Logger, say func(string, ...any)) (*training.Host, error) {
+	connect := func(ctx context.Context, encoded string) (training.Options, io.Closer, error) {
 		var access hostAccess
 		if err := json.Unmarshal([]byte(encoded), &access); err != nil {
-			return attach.Options{}, nil, err
+			return training.Options{}, nil, err
 		}
 		c := WorkerAttach{Direct: access.Direct, Broker: access.Broker}
 		c.Token, c.GossipKey = Secret(access.Token), Secret(access.GossipKey)
@@ -55,5 +55,5 @@ func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...a
 		return c.connect(ctx, machines, log)
 	}
 	name := func() string { return machines.Prefix + DefaultName("run") }
-	return attach.StartHost(attach.HostOptions{Connect: connect, Name: name, Say: say})
+	return training.StartHost(training.HostOptions{Connect: connect, Name: name, Say: say})
 }

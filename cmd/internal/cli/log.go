@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"os"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/training"
 )
 
 // Log is a group of flags about logging.
@@ -31,7 +31,7 @@ func (l Log) New() *slog.Logger {
 // connectionLog returns the logger for a worker's connections to the brokers. The launcher of a list of machines prints
 // one line for a lost machine, so under it they write to its log file.
 func (d Direct) connectionLog(usual *slog.Logger) *slog.Logger {
-	log, _, _ := LogFile(cmp.Or(d.launcherLog, attach.MachinesOfLauncher().Log)) // It stays open until the process exits.
+	log, _, _ := LogFile(cmp.Or(d.launcherLog, training.MachinesOfLauncher().Log)) // It stays open until the process exits.
 	return cmp.Or(log, usual)
 }
 

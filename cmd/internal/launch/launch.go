@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/recovery"
+	"tributary/cmd/internal/training"
 	"tributary/cmd/internal/web"
 	"tributary/cmd/internal/webcmd"
 	"tributary/internal/shell"
@@ -61,11 +61,11 @@ type Cmd struct {
 	cli.Broker
 	cli.Trust
 
-	named        bool          // --job was given
-	trainers     int           // machines that train, by --machines; 0 without that flag
-	list         machines.List // nil unless --machines is a list
-	place        attach.Place  // set when the machines of a list have met
-	machineRanks int           // the ranks of each machine that they have agreed on
+	named        bool           // --job was given
+	trainers     int            // machines that train, by --machines; 0 without that flag
+	list         machines.List  // nil unless --machines is a list
+	place        training.Place // set when the machines of a list have met
+	machineRanks int            // the ranks of each machine that they have agreed on
 }
 
 // joins reports whether the flags name an existing cluster, which `tributary run` then uses instead of starting one.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/machines"
+	"tributary/cmd/internal/training"
 	"tributary/ledger"
 )
 
@@ -63,11 +63,11 @@ func (l *launcher) sayCostOfHost(ctx context.Context) error {
 }
 
 // machines describes this launch to the workers. It returns the zero value without --machines.
-func (c *Cmd) machines() attach.Machines {
+func (c *Cmd) machines() training.Machines {
 	if c.trainers == 0 {
-		return attach.Machines{}
+		return training.Machines{}
 	}
-	return attach.Machines{Count: c.trainers, Processes: c.Nproc, Bundle: cmp.Or(c.machineRanks, c.localRanks()), Ranks: c.Ranks,
+	return training.Machines{Count: c.trainers, Processes: c.Nproc, Bundle: cmp.Or(c.machineRanks, c.localRanks()), Ranks: c.Ranks,
 		Batches: c.Bundle, Place: c.place}
 }
 

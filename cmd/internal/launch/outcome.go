@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/training"
 )
 
 // scriptEnd is how one copy of the script has ended, after its restarts.
@@ -54,7 +54,7 @@ func failureOf(ends []scriptEnd, hasLeader func(job string) bool) error {
 func (l *launcher) hasLeader(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	return l.cluster.auth != nil && attach.HasLastLeader(ctx, l.cluster.auth, name)
+	return l.cluster.auth != nil && training.HasLastLeader(ctx, l.cluster.auth, name)
 }
 
 // isHalted reports whether a script has failed only because its job had halted.

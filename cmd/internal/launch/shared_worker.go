@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/training"
 )
 
 // shareWorkers lets the scripts of --machines share one worker for each job. It returns their environment, and a
@@ -24,5 +24,5 @@ func (l *launcher) shareWorkers(env []string) (_ []string, stop func(), err erro
 			l.log.Warn("closing the machine's worker", "err", err)
 		}
 	}
-	return slices.Clip(append(env, attach.HostVariable+"="+host.Address())), stop, nil
+	return slices.Clip(append(env, training.HostVariable+"="+host.Address())), stop, nil
 }

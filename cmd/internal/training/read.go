@@ -1,0 +1,109 @@
+package training
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"tributary/client"
+	"tributary/cmd/internal/attach"
+	"tributary/comm/wire"
+	"tributary/table"
+)
+
+// evalParams returns the parameters to use for evaluation in this step. With some rules they are not the pulled ones.
+func (s *Session) evalParams(ctx context.Context, _ *attach.None) (*work, error) {
+	x, err := s.steps.EvalParams(ctx, &s.now)
+	if err != nil {
+		return nil, err
+	}
+	return s.valuesReply(s.now.Step, s.now.Version, x)
+}
+
+type modelRequest struct {
+	Leave bool `json:"leave"` // leaves the job before the download, so that no chunk arrives twice
+}
+
+// finalModel returns the final parameters of the joined job. The job must have ended.
+func (s *Session) finalModel(ctx context.Context, q *modelRequest) (*work, error) {
+	leads := s.steps.First(ctx)
+	if leads {
+		s.membership.noteLastLeader(ctx)
+	}
+	if q.Leave {
+		s.close()
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.DownloadTime(s.pipe.Layout.P))
+	defer cancel()
+	end, err := s.steps.Fetch(ctx, s.pipe)
+	if errors.Is(err, client.ErrRunning) {
+		return nil, fmt.Errorf("job %q had ended and was resumed before this process read its model, so %w: start the script again to rejoin it", s.pipe.Job, client.ErrRunning)
+	} else if err != nil {
+		return nil, err
+	}
+	r, err := s.valuesReply(end.Step, end.Step, end.Params)
+	if err == nil {
+		r.Leads = leads
+	}
+	return r, err
+}
+
+type slotRequest struct {
+	Slot int `json:"slot"` // the index of the optimizer state tensor
+}
+
+// slot returns an optimizer state tensor, as it is before the current step or at the job's end. The tensor can be read
+// only while it cannot change: while the step waits for this worker's gradient, or after the job has ended.
+func (s *Session) slot(ctx context.Context, q *slotRequest) (*work, error) {
+	if slots := len(slotsOf(s.pipe.Rule.Spec())); q.Slot < 0 || q.Slot >= slots {
+		return nil, attach.ErrUsage.Errorf("slot %d of %d", q.Slot, slots)
+	}
+	values, err := s.steps.Slot(ctx, &s.now, q.Slot)
+	x := &client.Snapshot{Params: values, Step: s.now.Update - 1}
+	if errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped) {
+		limited, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
+		defer cancel()
+		x, err = s.Reader().FetchSlot(limited, s.pipe, q.Slot)
+	} else if errors.Is(err, wire.ErrGone) {
+		err = errors.New("the optimizer state changes while it is read, because this job does not wait for this process; it can be read when the job has ended")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.valuesReply(x.Step, s.now.Version, x.Params)
+}
+
+type loadRequest struct {
+	Name     string `json:"name"`      // of the job
+	Protocol int    `json:"protocol"`  // see [OpenRequest]
+	AsWorker bool   `json:"as_worker"` // The parent is one of the job's workers, so a worker's credentials are enough.
+}
+
+type loadReply struct {
+	*Opened
+	*work
+}
+
+// load returns the latest model of a job without joining it.
+func (s *Session) load(ctx context.Context, q *loadRequest) (r loadReply, err error) {
+	if err := s.checkAdmin("tributary.load"); err != nil && !q.AsWorker {
+		return r, err
+	}
+	pipe, err := s.await(ctx, q.Name)
+	if err == nil {
+		err = checkKnowsTables(pipe.Spec, q.Protocol)
+	}
+	if err != nil {
+		return r, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.DownloadTime(pipe.Layout.P))
+	defer cancel()
+	x, err := s.Reader().Fetch(ctx, pipe)
+	if err != nil {
+		return r, err
+	}
+	r.work, err = s.valuesReply(0, x.Step, x.Params)
+	r.Opened = &Opened{Tensors: table.Unpadded(pipe.Layout.Tensors), tableReply: describeTables(pipe)}
+	return r, err
+}
