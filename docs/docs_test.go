@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,8 +54,8 @@ var (
 )
 
 // Every relative link leads to a file or folder of this repository, and its
-// anchor to a heading there. A link from a Go name leads to a file or folder
-// that still has the name.
+// anchor to a heading there. A link from a Go name leads to a file
+// that defines the name.
 func TestLinks(t *testing.T) {
 	n := 0
 	for page, text := range pages(t) {
@@ -96,9 +97,39 @@ func checkLink(page, text, target string) error {
 	if anchor != "" && !anchors(string(b))[anchor] {
 		return errors.New("no such heading")
 	}
-	if m := goName.FindStringSubmatch(text); m != nil && strings.HasSuffix(file, ".go") &&
-		!regexp.MustCompile(`\b`+m[1]+`\b`).Match(b) {
-		return fmt.Errorf("the file has no %s", m[1])
+	if m := goName.FindStringSubmatch(text); m != nil && m[1] != "json" && strings.HasSuffix(file, ".go") {
+		return checkDefines(b, m[1])
+	}
+	return nil
+}
+
+// checkDefines returns an error unless the Go source defines name as its package, a function, method, type, field,
+// or top-level variable or constant.
+func checkDefines(source []byte, name string) error {
+	file, err := parser.ParseFile(token.NewFileSet(), "", source, parser.SkipObjectResolution)
+	if err != nil {
+		return err
+	}
+	defined := []*ast.Ident{file.Name}
+	ast.Inspect(file, func(node ast.Node) bool {
+		switch node := node.(type) {
+		case *ast.FuncDecl:
+			defined = append(defined, node.Name)
+			return false
+		case *ast.ValueSpec:
+			defined = append(defined, node.Names...)
+			return false
+		case *ast.FuncType:
+			return false
+		case *ast.TypeSpec:
+			defined = append(defined, node.Name)
+		case *ast.Field:
+			defined = append(defined, node.Names...)
+		}
+		return true
+	})
+	if !slices.ContainsFunc(defined, func(id *ast.Ident) bool { return id.Name == name }) {
+		return fmt.Errorf("the file does not define %s", name)
 	}
 	return nil
 }
@@ -116,7 +147,7 @@ func anchors(text string) map[string]bool {
 
 // A check that cannot fail is not a check.
 func TestLinksCanFail(t *testing.T) {
-	for _, c := range [][2]string{{"a page", "no-such-page.md"}, {"a part", "jobs.md#no-such-part"}, {"`noSuchName`", "../ledger/ledger.go"}, {"away", "../../.."}} {
+	for _, c := range [][2]string{{"a page", "no-such-page.md"}, {"a part", "jobs.md#no-such-part"}, {"`noSuchName`", "../ledger/ledger.go"}, {"`Errorf`", "../ledger/ledger.go"}, {"away", "../../.."}} {
 		if checkLink("jobs.md", c[0], c[1]) == nil {
 			t.Errorf("[%s](%s) was not noticed", c[0], c[1])
 		}

@@ -56,11 +56,11 @@ func TestFiguresAreFound(t *testing.T) {
 	}
 }
 
-// The manual describes the present product. Only the page on formats and the table of versions name commits.
+// The manual describes the present product. Only the table of versions names commits.
 func TestNoCommits(t *testing.T) {
 	commit := regexp.MustCompile(`\s([0-9a-f]{7,8})\b`)
 	for page, text := range pages(t) {
-		if strings.HasPrefix(page, "reference/") || page == "../CONTRIBUTING.md" || page == "protocol.md" {
+		if strings.HasPrefix(page, "reference/") || page == "../CONTRIBUTING.md" {
 			continue
 		}
 		if page == "compatibility.md" {
@@ -71,7 +71,7 @@ func TestNoCommits(t *testing.T) {
 		}
 		for _, m := range commit.FindAllStringSubmatch(text, -1) {
 			if strings.ContainsAny(m[1], "abcdef") && strings.ContainsAny(m[1], "0123456789") {
-				t.Errorf("%s names commit %s: link to protocol.md or compatibility.md", page, m[1])
+				t.Errorf("%s names commit %s: name a release", page, m[1])
 			}
 		}
 	}

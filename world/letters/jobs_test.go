@@ -70,22 +70,37 @@ func TestDPOReachesItsOptimum(t *testing.T) {
 	}
 }
 
-// The page of papers has a command for each of the 48, and for every loss. Each runs; with
+// paperCommands returns the method and the arguments of each different command of preference optimisation in the manual.
+func paperCommands(t *testing.T) (rows [][]string) {
+	row := regexp.MustCompile("(?m)^\\| \\[?`?([^|`]+).*\\| `tributary up (--set world=(?:letters|points) [^`]+)` \\|")
+	seen := map[string]bool{}
+	for _, name := range []string{"preference-papers.md", "papers.md"} {
+		page, err := os.ReadFile("../../docs/research/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range row.FindAllStringSubmatch(string(page), -1) {
+			if !seen[m[2]] {
+				rows = append(rows, m[1:])
+			}
+			seen[m[2]] = true
+		}
+	}
+	return rows
+}
+
+// The pages of papers have a command for each of the 48, and for every loss. Each runs; with
 // TRIBUTARY_LONG=1 to its end, where its first measure has improved.
 func TestPapers(t *testing.T) {
-	page, err := os.ReadFile("../../docs/research/preference-papers.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| `tributary up ([^`]+)` \\|").FindAllStringSubmatch(string(page), -1)
+	rows := paperCommands(t)
 	if len(rows) < 48 {
 		t.Errorf("%d commands, want at least 48", len(rows))
 	}
 	all := ""
 	for _, row := range rows {
-		sets := strings.ReplaceAll(strings.ReplaceAll(row[2], "--set", ""), "'", "")
+		sets := strings.ReplaceAll(strings.ReplaceAll(row[1], "--set", ""), "'", "")
 		all += sets + " "
-		t.Run(row[1], func(t *testing.T) {
+		t.Run(row[0], func(t *testing.T) {
 			first := trained(t, sets+" steps=1")
 			for _, v := range first {
 				if math.IsNaN(v.Value) || math.IsInf(v.Value, 0) {
@@ -96,7 +111,7 @@ func TestPapers(t *testing.T) {
 				return
 			}
 			last := trained(t, sets)
-			t.Logf("%s: from %v to %s", row[1], first[0], measure.List(last))
+			t.Logf("%s: from %v to %s", row[0], first[0], measure.List(last))
 			if !last[0].Beats(last[0].Value, first[0].Value) {
 				t.Error("nothing was learned")
 			}

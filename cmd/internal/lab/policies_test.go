@@ -142,11 +142,20 @@ func init() {
 		}})
 }
 
-// The page has a command for every objective of reinforcement learning, and each command runs.
+// The pages have a command for every objective of reinforcement learning, and each command runs.
 func TestPolicyPapers(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/research/rl-papers.md")
 	if err != nil {
 		t.Fatal(err)
+	}
+	table, err := os.ReadFile("../../../docs/research/papers.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range regexp.MustCompile(`\| reinforcement learning \|.*\| (.tributary up [^|]+) \|`).FindAllStringSubmatch(string(table), -1) {
+		if command := row[1]; !strings.Contains(command, "world.stored") && !strings.Contains(string(page), command) {
+			page = append(page, command...)
+		}
 	}
 	t.Chdir(t.TempDir())
 	savePolicy(t, "swing/model.safetensors", "world=pendulum steps=1")

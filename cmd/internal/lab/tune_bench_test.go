@@ -33,7 +33,7 @@ func against(b *testing.B, command, baseline func() error) {
 	b.ReportMetric(wall[0].Seconds()/wall[1].Seconds(), "wall-ratio")
 }
 
-// BenchmarkSearch has the figures of docs/reference/method-benchmarks.md. Ratios of wall time need two idle cores.
+// BenchmarkSearch compares tuning and landscapes with plain loops. Ratios of wall time need two idle cores.
 func BenchmarkSearch(b *testing.B) {
 	tune := func(workers int) *TuneCmd {
 		c := tuning(b, "optimizer.hyper.lr=1e-4..1")
