@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// A shard may have a backup on a second server. Backups start only with a timeline, in a Begin. A Failover promotes or
-// removes them, and a Finish removes them all. Within a timeline, a shard therefore changes its epoch at most once.
+// A shard may have a backup on a second server. Backups start in a Begin or in a handover. Any other Failover promotes or
+// removes them, and a Finish removes them all. A running replica therefore changes its epoch at most once.
 
 // noBackup is the entry of [Placement.Backups] for a shard that has no backup.
 const noBackup = -1
@@ -162,6 +162,9 @@ func (s *State) Check(d *Decision) error {
 	if d.Timeline != s.Timeline || len(d.Owners) != len(s.Owners) {
 		return fmt.Errorf("a failover of %d shards in timeline %d follows %d shards in timeline %d", len(d.Owners), d.Timeline, len(s.Owners), s.Timeline)
 	}
+	if d.IsHandover() {
+		return s.checkHandover(d)
+	}
 	for k := range d.Owners {
 		old, had := s.Backup(k)
 		b, has := d.Backup(k)
@@ -172,7 +175,7 @@ func (s *State) Check(d *Decision) error {
 			}
 		}
 		if has && (!had || b != old) {
-			return fmt.Errorf("a failover starts a backup of shard %d, which only a new timeline can do", k)
+			return fmt.Errorf("a failover starts a backup of shard %d, which only a new timeline or a handover can do", k)
 		}
 		if d.Epochs[k] != epoch {
 			return fmt.Errorf("a failover gives shard %d epoch %d instead of %d", k, d.Epochs[k], epoch)
@@ -183,6 +186,11 @@ func (s *State) Check(d *Decision) error {
 
 // failOver installs the placement and the epochs of a valid Failover, and counts it.
 func (s *State) failOver(d *Decision) {
+	s.leaveHome()
+	if d.IsHandover() {
+		s.handOver(d)
+		return
+	}
 	past := &PastFailover{Failure: *d.Failure, Decision: d.N, Timeline: d.Timeline, Step: d.Step}
 	for k := range d.Owners {
 		_, had := s.Backup(k)
@@ -203,6 +211,7 @@ func (s *State) catchUpFailovers(to *State, act func(*Decision)) {
 		return
 	}
 	s.Epochs, s.Placement, s.Failovers, s.LastFailover = to.Epochs, to.Placement, to.Failovers, to.LastFailover
+	s.LastHandover = to.LastHandover
 	act(&Decision{Kind: Failover, Timeline: to.Timeline, Step: to.LastFailover.Step, Epochs: to.Epochs, Placement: to.Placement, Failure: &to.LastFailover.Failure})
 }
 

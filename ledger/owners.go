@@ -120,7 +120,7 @@ func (s *State) checkOwners() error {
 			return fmt.Errorf("timeline %d with %d shards", x.Timeline, x.Shards)
 		}
 	}
-	return s.Placement.check(len(s.Epochs))
+	return cmp.Or(s.Placement.check(len(s.Epochs)), s.checkHandovers())
 }
 
 // AtStop reports whether the job is stopped and has a checkpoint at its stop step.

@@ -40,6 +40,8 @@ type Plan struct {
 	// server's backups are removed and the backups of its primaries are promoted.
 	Backups         bool
 	FailoverTimeout time.Duration
+	// HandsOver is true if shards get new replicas between two steps, without a move (C13).
+	HandsOver bool
 	// StreamAggregates makes primaries send their backups the aggregate of each chunk in place of the ranks' values, which
 	// are larger. It requires [AggregatesByChunk], and does not affect results.
 	StreamAggregates bool

@@ -63,6 +63,7 @@ func (s *Shard) hold(m *wire.Message) {
 func (s *Shard) sendHeld(step uint64) {
 	h := s.header(wire.Held)
 	h.Seq, h.Step, h.Free, h.Lo = s.promise.n, step, s.closer.FirstOpen(), s.lowestOpen()
+	s.standstill().Put(&h)
 	s.toCoord(h, nil)
 }
 

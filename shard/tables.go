@@ -180,7 +180,7 @@ func (t *tables) newRestorer() *model.TablesRestorer {
 	if t == nil {
 		return nil
 	}
-	v := t.led.Base.Step
+	v := t.base.Step
 	if !t.traits.Lockstep && v > 0 { // The number of updates is in the checkpoint's last section.
 		v = table.AnyVersion
 	}

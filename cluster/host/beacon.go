@@ -37,7 +37,7 @@ type beacons struct {
 // NeedsRepeats reports whether the host, or its coordinator, needs the other servers' unchanged heartbeats; see
 // [Out.Repeats]. It always needs its own, and all that announce a change.
 func (h *Host) NeedsRepeats() bool {
-	return h.leads || h.now >= h.confirmedUntil && !h.reliesOnCoordinator()
+	return h.leads || h.handover.underway() || h.now >= h.confirmedUntil && !h.reliesOnCoordinator()
 }
 
 // reliesOnCoordinator reports whether the host leaves it to the coordinator to notice the failures of other servers. It

@@ -22,7 +22,7 @@ type heartbeats struct {
 // Calm reports whether the next tick can wait for [roster.BeatEvery], because no timeout can expire before that.
 func (h *Host) Calm() bool {
 	self := h.servers.Get(h.cfg.Self.Node)
-	announced := self != nil && self.Repeats(&h.said)
+	announced := self != nil && self.Repeats(&h.said) && !h.handover.underway()
 	return announced && h.confirmedUntil-h.now >= roster.BeatEvery && !h.led.Behind() && h.flags&roster.Leaving == 0
 }
 
@@ -38,7 +38,8 @@ func (h *Host) greet() {
 // describeSelf returns the server's present state, and enters it in the roster.
 func (h *Host) describeSelf() roster.Beat {
 	b := roster.Beat{Server: h.cfg.Self, Seq: h.seq, Flags: h.flags, Memory: h.memory, Trouble: cmp.Or(h.unfit, h.trouble),
-		Timeline: h.listedIn, Files: h.usable(), KnowsUneven: h.asynchronous(), Abilities: ledger.AllAbilities(), Notice: h.noticeLeft()}
+		Timeline: h.listedIn, Files: h.usable(), KnowsUneven: h.asynchronous(), Abilities: ledger.AllAbilities(), Notice: h.noticeLeft(),
+		Handover: h.handover.progress()}
 	if h.leads {
 		b.Flags |= roster.Leads
 	}

@@ -57,7 +57,7 @@ func (h *Host) Holds() string {
 		return ""
 	case exits && len(others) == 0:
 		return h.lastSteps()
-	case h.owns():
+	case h.owns() || h.handover.underway():
 		return "its shards"
 	case h.Leader() == h.cfg.Self.Node:
 		return "its coordinator"

@@ -16,8 +16,8 @@ type replica struct {
 	paired   bool   // the shard has a backup
 }
 
-// place starts and stops local shards to match the current placement. No shard starts twice in one timeline, because
-// the second instance would lack the steps of the first. A replica that survives a failover keeps running.
+// place starts and stops local shards to match the current placement. A shard restarts within a timeline only from the
+// copy of a handover, which has the steps so far. A replica that survives a failover keeps running.
 func (h *Host) place() {
 	owners := h.Placement()
 	if n := len(owners.Owners); n > h.cfg.Layout.Chunks() || n != len(h.led.Epochs) {
@@ -32,6 +32,7 @@ func (h *Host) place() {
 	tell := func(kind OutKind, k int) {
 		h.out(Out{Kind: kind, Shard: k, Self: h.cfg.Self, Record: &ledger.Record{State: h.led.State}})
 	}
+	h.followHandover()
 	for _, k := range h.Shards() {
 		r := h.shards[k]
 		if !mine(k) || r.timeline != h.led.Timeline && r.epoch != h.led.Epochs[k] {

@@ -53,7 +53,7 @@ func (d *shardDriver) withdraw(g *errgroup.Group, id ledger.CheckpointID) {
 // save writes a batch of the shard's part of a checkpoint in the background while training continues, and reports the
 // result to the shard. The shard passes the next batch only after that.
 func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) {
-	first := len(d.rep.Shard().Ledger().Cuts) == 0
+	first := len(d.rep.Shard().Ledger().Cuts) == 0 || d.unmarked
 	g.Go(func() error {
 		if !x.Continues {
 			d.fileBytes = 0
@@ -74,6 +74,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) 
 		d.later(ctx, func() []shard.Out {
 			if err == nil {
 				d.unsaved = d.unsaved && more
+				d.unmarked = false
 				if more || d.rep.Peer() == "" { // The shard passes the last sections again if the other server has failed to write them.
 					snapshot.Recycle(x.Sections)
 				}
@@ -90,7 +91,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) 
 }
 
 // write adds the batch x to the shard's checkpoint file, which it creates for the first batch and completes after the
-// last. first means that the job has recorded no checkpoint yet. It returns the seal of a completed file.
+// last. first means that no load may have marked the folder. It returns the seal of a completed file.
 func (d *shardDriver) write(x *shard.Out, first bool) (seal uint32, err error) {
 	if !x.Continues {
 		d.withdrawing.Wait()
@@ -116,18 +117,24 @@ func (d *shardDriver) write(x *shard.Out, first bool) (seal uint32, err error) {
 	return d.file.Seal(), nil
 }
 
-// load reads checkpoint id in the background, passes it to the shard in batches and reports the result. The shard
-// retries after a failure unless the checkpoint is damaged. A repeated error is logged only once.
-func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CheckpointID) {
+// load reads checkpoint id, or the copy in memory of that name, in the background. It passes it to the shard in batches
+// and reports the result. The shard retries after a failure unless the checkpoint is damaged. A repeated error is logged only once.
+func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CheckpointID, inMemory bool) {
 	if d.endLoad != nil { // the shard has forgotten the sections of an earlier attempt
 		d.endLoad()
 	}
 	ctx, d.endLoad = context.WithCancel(ctx)
 	led := *d.rep.Shard().Ledger()
+	d.unmarked = inMemory
 	d.job.loads.Add(1)
 	g.Go(func() error {
 		b := &batcher{d: d, ctx: ctx, id: id}
-		err := d.read(ctx, id, &led, b.add)
+		var err error
+		if inMemory {
+			err = d.readCopy(ctx, id, b.add)
+		} else {
+			err = d.read(ctx, id, &led, b.add)
+		}
 		d.job.loads.Add(-1)
 		d.work.end()
 		damaged := errors.Is(err, checkpoint.ErrCorrupt)

@@ -28,12 +28,15 @@ const (
 	pieceTries       = 3
 	// directPatience is how long a live server may take from one piece to the next on a direct connection.
 	directPatience = 10 * time.Second
+	// maxCopy bounds the copy of a shard on a server that does not know its memory.
+	maxCopy = 1 << 40
 )
 
 // transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
 type transfers struct {
 	job      *jobRun
 	patience time.Duration // the shortest timeout of a request
+	copies   *shardCopies
 
 	mu    sync.Mutex
 	waits map[uint64]chan *wire.Message // by the number of a request; guarded by mu
@@ -41,7 +44,8 @@ type transfers struct {
 }
 
 func newTransfers(r *jobRun) *transfers {
-	return &transfers{job: r, patience: piecePatience, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
+	return &transfers{job: r, patience: piecePatience, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{},
+		copies: &shardCopies{job: r, all: map[ledger.Part]*shardCopy{}}}
 }
 
 // handle serves another server's request for a piece of a checkpoint file, or passes a reply to the goroutine that
@@ -70,7 +74,11 @@ var pieces = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }
 func (t *transfers) give(q *wire.Header) {
 	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
 	defer pieces.Put(buf)
-	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CheckpointID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
+	readAt := t.job.folder().ReadAt
+	if wire.HandedOverOf(q).Is {
+		readAt = t.copies.readAt
+	}
+	piece, size, err := readAt(ledger.Part{Cut: ledger.CheckpointID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
 	h := wire.Header{Kind: wire.Piece, Seq: q.Seq}
 	wire.FileRange{Offset: q.At, FileSize: uint64(size)}.Put(&h)
 	o := &t.job.node.opts
@@ -95,12 +103,44 @@ func (t *transfers) send(conn comm.Conn, to string, h wire.Header, payload []byt
 
 // copy downloads the file of the checkpoint part p from the server named from, and writes it to w.
 func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from string) error {
+	return t.download(ctx, askFor(p), from, func(piece []byte, at, _ uint64) error {
+		_, err := w.WriteAt(piece, int64(at))
+		return err
+	})
+}
+
+// fetchCopy downloads the copy p of a handover from the memory of the server named from.
+func (t *transfers) fetchCopy(ctx context.Context, p ledger.Part, from string) (bytes []byte, err error) {
+	q := askFor(p)
+	wire.HandedOver{Is: true}.Put(&q)
+	err = t.download(ctx, q, from, func(piece []byte, at, size uint64) error {
+		if at == 0 && size <= uint64(cmp.Or(t.job.node.opts.Memory, maxCopy)) { // The other pieces are requested later.
+			bytes = make([]byte, size)
+		}
+		if size != uint64(len(bytes)) {
+			return fmt.Errorf("%w: a copy of %d bytes", checkpoint.ErrCorrupt, size)
+		}
+		copy(bytes[at:], piece)
+		return nil
+	})
+	return bytes, err
+}
+
+func askFor(p ledger.Part) wire.Header {
+	return wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard)}
+}
+
+// pieceSink stores the piece at a byte offset of a download of the given size. Calls may be concurrent.
+type pieceSink func(piece []byte, at, size uint64) error
+
+// download requests all pieces of what q names from the server named from, and passes them to w.
+func (t *transfers) download(ctx context.Context, q wire.Header, from string, w pieceSink) error {
 	way := t.enter(from)
 	defer way.leave(ctx)
 	if t.hasLargeModel() { // Otherwise the first pieces of many shards' files would add up to much of the model.
 		t.connect(ctx, way, from, "")
 	}
-	first, err := t.piece(ctx, way, w, p, from, 0)
+	first, err := t.piece(ctx, way, w, q, from, 0)
 	size := wire.FileRangeOf(&first).FileSize
 	if err != nil || size <= checkpoint.PieceLen {
 		return err
@@ -112,7 +152,7 @@ func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from
 	g.SetLimit(piecesAtOnce)
 	for at := uint64(checkpoint.PieceLen); at < size && going.Err() == nil; at += checkpoint.PieceLen {
 		g.Go(func() error {
-			_, err := t.piece(going, way, w, p, from, at)
+			_, err := t.piece(going, way, w, q, from, at)
 			return err
 		})
 	}
@@ -126,10 +166,11 @@ func (t *transfers) hasLargeModel() bool {
 	return l != nil && 4*l.P > checkpoint.PieceLen
 }
 
-// piece downloads the piece at byte offset at of the checkpoint part p, writes it to w and returns the reply's header.
+// piece downloads the piece at byte offset at of what q names, passes it to w and returns the reply's header.
 // It retries after a timeout.
-func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger.Part, from string, at uint64) (h wire.Header, err error) {
-	q := wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard), At: at, Seq: rand.Uint64()}
+func (t *transfers) piece(ctx context.Context, way *way, w pieceSink, q wire.Header, from string, at uint64) (h wire.Header, err error) {
+	q.At = at
+	q.Seq = rand.Uint64()
 	answer, done := t.expect(q.Seq)
 	defer done()
 	asked := time.Now()
@@ -150,16 +191,16 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 }
 
 // storePiece writes the piece in the reply m to w at byte offset at. It releases m, and returns its header.
-func storePiece(w io.WriterAt, m *wire.Message, at uint64) (h wire.Header, err error) {
+func storePiece(w pieceSink, m *wire.Message, at uint64) (h wire.Header, err error) {
 	defer m.Release()
 	if m.Code != wire.OK {
 		return h, errors.New(m.Text)
 	}
-	if size := wire.FileRangeOf(&m.Header).FileSize; size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
+	size := wire.FileRangeOf(&m.Header).FileSize
+	if size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
 		return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, size)
 	}
-	_, err = w.WriteAt(m.Tail, int64(at))
-	return m.Header, err
+	return m.Header, w(m.Tail, at, size)
 }
 
 // hears reports whether the named server sends heartbeats.

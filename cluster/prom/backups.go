@@ -11,6 +11,7 @@ func (s *sink) backups(j *watch.Status) {
 		return
 	}
 	s.put(failovers, float64(j.Failovers))
+	s.put(handovers, float64(j.Handovers))
 	s.put(withoutBackup, float64(len(j.WithoutBackup)))
 	if f := j.LastFailover; f != nil {
 		s.put(lastFailover, f.Seconds, f.Cause)

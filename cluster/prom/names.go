@@ -64,6 +64,7 @@ var (
 	certificateDays = metric("broker_certificate_days_left", "gauge", "Days until the certificate of this broker expires, if it has --keys. No client can connect afterward.")
 
 	failovers     = metric("job_failovers_total", "counter", "Failovers: second replicas were promoted or removed, and the job continued without a rollback.", Label)
+	handovers     = metric("job_handovers_total", "counter", "Handovers: shards got new replicas between two steps, without a move.", Label)
 	lastFailover  = metric("job_last_failover_seconds", "gauge", "Duration of the latest failover, from the server's last message. The cause is silent, restarted or stalled.", Label, "cause")
 	withoutBackup = metric("job_shards_without_backup", "gauge", "Shards that have no second replica, in a job with replicas: 2.", Label)
 	backupShards  = metric("backup_shards", "gauge", "Second replicas of shards that run on this server.", Label)

@@ -55,7 +55,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	s := ledger.State{N: revision, RestoredAt: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
 		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
 		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves, Clients: f.led.Clients,
-		Skipped: f.led.Skipped, Failovers: f.led.Failovers, LastFailover: f.led.LastFailover}
+		Skipped: f.led.Skipped, Failovers: f.led.Failovers, Handovers: f.led.Handovers, LastFailover: f.led.LastFailover}
 	s.Study = f.led.Study
 	s.Study.Unanswered, s.Study.Ends = false, false // They may be about another step.
 	s.Cuts, s.Left = f.checkpoints()

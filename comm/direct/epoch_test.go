@@ -40,4 +40,10 @@ func TestAddressBeforeEpoch(t *testing.T) {
 	if !failed() || promoted() {
 		t.Errorf("aborted: the failed server's connection %v, the promoted one's %v", failed(), promoted())
 	}
+	r.noteHandover(at, 3)
+	returned := answer(3, "returned")
+	send(3)
+	if promoted() || returned() {
+		t.Error("a handover has aborted the connection to a healthy server")
+	}
 }

@@ -99,6 +99,9 @@ func (r *Router) SubscribeInto(subject string, into comm.Destination, f func(str
 		if m.Kind == wire.Address {
 			worker := subject[strings.LastIndexByte(subject, '.')+1:]
 			r.workers.Store(m.Ranks)
+			if wire.HandedOverOf(&m.Header).Is {
+				r.noteHandover(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch)
+			}
 			for _, at := range r.learn(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch, m.Text, string(m.Tail)) {
 				r.ask(at)
 			}

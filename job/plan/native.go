@@ -40,7 +40,7 @@ func (p *Pipeline) planNativePulls() {
 	}
 	p.Native.Pulls = true
 	m := p.memoryOf()
-	if p.Rule.Spec().External { // Only the workers know the size of their optimizer's state. This is that of Adam.
+	if p.Rule.Spec().External { // Only the workers know the size of their optimizer's state. This assumes Adam's.
 		m.States = product(p.stateCopies(), int64(p.Layout.P/p.Ranks), 2*bytesBF16)
 	}
 	p.Native.Pulls = m.Sum() <= int64(p.Spec.MemoryBudget)

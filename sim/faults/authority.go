@@ -63,6 +63,9 @@ func (w *world) decided(d *ledger.Decision) {
 	w.log("authority", string(d.Kind), d.N, d.Timeline, d.Step, d.View)
 	w.printf("decision %d: %s", d.N, coord.Describe(d, 1))
 	w.ambush(d)
+	if d.IsHandover() {
+		w.strikeHandover(atDecision, w.leader())
+	}
 	switch d.Kind {
 	case ledger.Begin:
 		w.counts.Timelines++

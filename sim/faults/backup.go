@@ -84,9 +84,9 @@ func (w *world) diverge(o *coord.Out) uint64 {
 	if w.replay == nil && d.Timeline > a.led.Timeline {
 		w.audit.diverged(w.sum(a.record), d)
 	}
-	for k := range d.Owners { // Running replicas obey a failover even from the old record, so the audit must note it.
-		_, has := d.Backup(k)
-		if p := w.audit.pairs[pairKey{d.Timeline, k}]; p != nil && d.Kind == ledger.Failover && !has {
+	for key, p := range w.audit.pairs { // Running replicas obey a failover even from the old record, so the audit must note it.
+		k := key.shard
+		if _, has := d.Backup(k); key.timeline == d.Timeline && d.Kind == ledger.Failover && !has {
 			p.promoted, p.released = p.promoted || d.Owner(k) == p.backup, p.released || d.Owner(k) == p.primary
 		}
 	}

@@ -37,7 +37,7 @@ type Counts struct {
 	Resharded      uint64 `json:"resharded"`  // timelines that began with another number of shards
 	Failovers      uint64 `json:"failovers"`  // decisions that removed a failed server without a rollback
 	Stalled        uint64 `json:"stalled"`    // decisions that removed backups which had stopped acknowledging
-	Repairs        uint64 `json:"repairs"`    // moves that gave shards new backups after losing a replica
+	Repairs        uint64 `json:"repairs"`    // moves and handovers that gave shards new backups after losing a replica
 	BothLost       uint64 `json:"both_lost"`  // rollbacks that were proposed because a shard had no replica left
 	Compared       uint64 `json:"compared"`   // inputs for which a primary and its backup had the same outputs
 	HeldBack       uint64 `json:"held_back"`  // messages that waited for room in a primary's queue
@@ -101,6 +101,9 @@ type Counts struct {
 	StrikesDuring uint64 `json:"strikes_during"`
 	StrikesAfter  uint64 `json:"strikes_after"`
 	StrikesOfBoth uint64 `json:"strikes_of_both"` // crashes of a primary after that of a worker whose values it may have withheld
+
+	Handovers       uint64 `json:"handovers"`
+	HandoverStrikes uint64 `json:"handover_strikes"` // faults that were aimed at a stage of a handover
 }
 
 func (c *Counts) add(o *Counts) {

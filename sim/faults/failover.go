@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"slices"
 	"time"
 
 	"tributary/job"
@@ -21,6 +22,8 @@ type Backups struct {
 	Ambush float64
 	// Strikes is the number of crashes that are aimed at the moments around an aggregate; see withheld.go.
 	Strikes int
+	// HandoverStrikes is the number of faults that are aimed at the stages of handovers; see handover.go.
+	HandoverStrikes int
 }
 
 func (p *Plan) hasBackups() bool { return p.Backups.Failover > 0 }
@@ -88,6 +91,11 @@ func (w *world) ambush(d *ledger.Decision) {
 func (w *world) countFailovers(d *ledger.Decision) {
 	led := &w.auth.led
 	switch {
+	case d.IsHandover():
+		w.counts.Handovers++
+		if led.Backups == nil || slices.Contains(led.Backups, -1) {
+			w.counts.Repairs++
+		}
 	case d.Kind == ledger.Failover && d.Failure.Cause == ledger.Stalled:
 		w.counts.Stalled++
 	case d.Kind == ledger.Failover:

@@ -10,7 +10,8 @@ import (
 	"tributary/shard"
 )
 
-// pair holds the audit's observations of a primary and its backup in one timeline.
+// pair holds the audit's observations of a primary and its backup, from their start until a timeline or a
+// handover replaces them.
 type pair struct {
 	shard           int
 	primary, backup ledger.Server
@@ -25,6 +26,7 @@ type pair struct {
 type pairKey struct {
 	timeline uint64
 	shard    int
+	epoch    uint64 // A promotion gives the pair a second key.
 }
 
 // pairOf returns the pair in which process self is the primary or the backup. It returns nil if the shard never had a
@@ -73,18 +75,27 @@ func (p *pair) handled(w *world, by ledger.Server, n uint64, outs []shard.Out) {
 // failover promotes only the shard's own backup, and only if no earlier decision has removed or promoted that backup.
 func (a *audit) followPairs(d *ledger.Decision) {
 	led := &a.w.auth.led
+	if d.IsHandover() {
+		a.checkBarrier(d)
+	} else if d.Kind == ledger.Failover {
+		a.checkSurvivors(d)
+	}
 	for k := range max(len(d.Owners), len(led.Owners)) {
 		backup, has := d.Backup(k)
-		p := a.pairs[pairKey{led.Timeline, k}]
+		var p *pair
+		if k < len(led.Epochs) {
+			p = a.pairs[pairKey{led.Timeline, k, led.Epochs[k]}]
+		}
 		switch {
-		case d.Kind == ledger.Begin && has:
-			a.pairs[pairKey{d.Timeline, k}] = &pair{shard: k, primary: d.Owner(k), backup: backup, digests: map[uint64]uint64{}}
+		case has && (d.Kind == ledger.Begin || d.IsHandover() && d.Epochs[k] == d.N):
+			a.pairs[pairKey{d.Timeline, k, d.Epochs[k]}] = &pair{shard: k, primary: d.Owner(k), backup: backup, digests: map[uint64]uint64{}}
 		case d.Kind == ledger.Failover && d.Owner(k) != led.Owner(k):
 			if p == nil || p.released || p.promoted || d.Owner(k) != p.backup {
 				a.w.fail("decision %d promotes %s, which has no current backup of shard %d", d.N, d.Owner(k).Node, k)
 				return
 			}
 			p.promoted = true
+			a.pairs[pairKey{d.Timeline, k, d.Epochs[k]}] = p
 		case p != nil && (d.Kind == ledger.Finish || d.Kind == ledger.Failover && !has):
 			p.released = !p.promoted
 		}
@@ -102,7 +113,7 @@ func (s *server) auditSurvivors(c *coord.Coordinator, d *ledger.Decision) {
 		return
 	}
 	for k := range led.Owners {
-		if backup, _ := led.Backup(k); !w.survives(led.Owner(k)) && !w.survives(backup) {
+		if backup, _ := led.Backup(k); !w.keepsState(k, led.Owner(k)) && !w.keepsState(k, backup) {
 			w.counts.BothLost++
 			return
 		}

@@ -35,6 +35,12 @@ func (s *server) doHost(outs []host.Out) {
 			s.reassign(o.Shard, &o.Record.State)
 		case host.Stop:
 			s.shards[o.Shard] = nil
+		case host.HandOver:
+			s.handOver(o.Part)
+		case host.FetchCopy:
+			s.fetchCopy(o.Part, o.From)
+		case host.DropCopy:
+			delete(s.copies, o.Part)
 		case host.Lead:
 			s.leads++
 			s.startCoord(o.Silent)

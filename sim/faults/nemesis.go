@@ -49,6 +49,7 @@ func (w *world) begin() {
 	w.operate(w.plan.Operator.Commands)
 	w.startStaleWorkers()
 	w.beginFollowers()
+	w.provokeHandovers(w.plan.Backups.HandoverStrikes)
 }
 
 // arrival returns a process's start time: at the job's start or, if late is set, while the job runs.

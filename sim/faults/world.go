@@ -114,31 +114,32 @@ type world struct {
 	watch func(from string, h *wire.Header) // if not nil, it is called for every message that is sent
 	meter meter                             // nil unless the run is measured
 
-	spec        []byte         // the job's record
-	pipe        *plan.Pipeline // the compiled job
-	layout      *layout.Layout
-	ranges      []layout.Range // chunks of each shard
-	servers     []*serverNode
-	workers     []*workerNode
-	followers   []*follower
-	followed    followAudit
-	owners      []string // by shard, the server that owned it when the job was submitted
-	coordinator string
-	auth        authority
-	audit       audit
-	replay      *replay       // audits a DiLoCo job by replaying its decisions
-	silentUntil time.Duration // Until this time, the job's only NATS broker delivers no messages.
-	memory      memory        // simulates the shared memory between servers and workers
-	detours     detours
-	severed     map[[2]string]time.Duration // by sender and receiver, when a broken replication stream recovers
-	strikes     strikes
-	stopped     bool // The job has stopped at an operator's request.
-	resumed     bool // The job was resumed after the operator had stopped it.
-	study       study
-	failed      bool // The job has halted because a round failed repeatedly.
-	operating   bool // An operator's command is under way.
-	fault       string
-	counts      Counts
+	spec            []byte         // the job's record
+	pipe            *plan.Pipeline // the compiled job
+	layout          *layout.Layout
+	ranges          []layout.Range // chunks of each shard
+	servers         []*serverNode
+	workers         []*workerNode
+	followers       []*follower
+	followed        followAudit
+	owners          []string // by shard, the server that owned it when the job was submitted
+	coordinator     string
+	auth            authority
+	audit           audit
+	replay          *replay       // audits a DiLoCo job by replaying its decisions
+	silentUntil     time.Duration // Until this time, the job's only NATS broker delivers no messages.
+	memory          memory        // simulates the shared memory between servers and workers
+	detours         detours
+	severed         map[[2]string]time.Duration // by sender and receiver, when a broken replication stream recovers
+	strikes         strikes
+	handoverStrikes handoverStrikes
+	stopped         bool // The job has stopped at an operator's request.
+	resumed         bool // The job was resumed after the operator had stopped it.
+	study           study
+	failed          bool // The job has halted because a round failed repeatedly.
+	operating       bool // An operator's command is under way.
+	fault           string
+	counts          Counts
 }
 
 func newWorld(p Plan, g *golden, trace io.Writer) (*world, error) {

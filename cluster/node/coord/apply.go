@@ -19,6 +19,9 @@ func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 		if d.Kind == ledger.Close {
 			c.repair(d, now)
 		}
+		if d.IsHandover() {
+			c.stop.askHold(now) // The other shards continue at once.
+		}
 	}
 	c.decide(now)
 	return c.outs
@@ -114,9 +117,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Stop:
 		c.stop.applyStop(d)
 	case ledger.Failover:
-		c.shards.applyFailover()
-		c.placement.applyFailover(d)
-		c.stop.resendHold() // The old primaries may not have passed on a hold.
+		c.applyFailover(d)
 	case ledger.Finish:
 		c.placement.adopt() // without its backups
 	case ledger.Lead:
@@ -147,12 +148,27 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 	c.resetTimeline()
 }
 
+// applyFailover adopts the replicas that a failover or a handover has left.
+func (c *Coordinator) applyFailover(d *ledger.Decision) {
+	if !d.IsHandover() {
+		c.shards.applyFailover()
+		c.placement.applyFailover(d)
+		c.stop.resendHold() // The old primaries may not have passed on a hold.
+		return
+	}
+	c.shards.applyHandover()
+	c.placement.applyHandover()
+	c.stop.applyHandover()
+	c.handovers.applyHandover()
+}
+
 // resetTimeline makes the parts forget what they knew about the previous timeline.
 func (c *Coordinator) resetTimeline() {
 	c.shards.reset()
 	c.placement.reset()
 	c.stop.reset()
 	c.timed.reset()
+	c.handovers.reset()
 	c.learners.reset()
 }
 

@@ -40,6 +40,7 @@ type Config struct {
 	ExtraAfter    time.Duration     // shortest time from any checkpoint to an extra one; 0: there are none
 	Unrepeatable  bool              // see [protocol.Plan]
 	Backups       bool              // every shard gets a backup, as far as the servers have room
+	HandsOver     bool              // see [protocol.Plan]
 	StripeBackups bool              // the first shards keep an optimizer's state; see [place.StripedBackups]
 	Failover      time.Duration     // with Backups, the silence after which a server's replicas are given up
 	Copies        bool              // a checkpoint is recorded when two servers have every part
@@ -65,7 +66,7 @@ func ConfigOf(p *protocol.Plan) Config {
 		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
 		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers, SaveAfter: p.CheckpointAfter,
 		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes, Backups: p.Backups, Failover: p.FailoverTimeout,
-		Unrepeatable: p.Unrepeatable, StripeBackups: p.Rule.Spec().External,
+		Unrepeatable: p.Unrepeatable, StripeBackups: p.Rule.Spec().External, HandsOver: p.HandsOver,
 	}
 	if p.ExtraCheckpoints {
 		cfg.ExtraAfter = protocol.ExtraCheckpointWait

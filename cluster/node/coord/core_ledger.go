@@ -98,3 +98,8 @@ func (c *core) holds(worker string) bool {
 	c.ranksOf()
 	return c.holders[worker]
 }
+
+// repeatedView returns a decision that merely repeats the current rank assignment.
+func (c *core) repeatedView() *ledger.Decision {
+	return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: c.led.Ranks, Out: c.led.Out}
+}

@@ -20,6 +20,9 @@ func describe(d *ledger.Decision, made uint64) string {
 		}
 		return fmt.Sprintf("timeline %d starts from the checkpoint at step %d", d.Timeline, made)
 	case ledger.Failover:
+		if d.IsHandover() {
+			return fmt.Sprintf("shards are handed over before step %d", made)
+		}
 		return "failover: " + describeFailure(d.Failure)
 	case ledger.Lead:
 		return d.Leader + " is now the coordinator"

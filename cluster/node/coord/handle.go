@@ -163,6 +163,7 @@ func (c *Coordinator) handleShard(m *wire.Message, now time.Duration) {
 			c.clients.noteFit(int(m.Rank), m.Step, stagedOf(m))
 		}
 	case wire.Held:
+		c.shards.observeCopySize(m)
 		c.stop.handleHeld(m)
 	default:
 		c.shards.observe(m, now)
@@ -181,6 +182,7 @@ func (c *Coordinator) handleReport(m *wire.Message, now time.Duration) {
 			p.Disk = c.report.describeDisk(int(m.Shard)) + " " + p.Disk
 		}
 		c.shards.observeProgress(m, &p, now)
+		c.handovers.observeProgress(m.View, &p, now)
 	case wire.ErrGone:
 		c.recovery.markDamaged(m)
 	case wire.ErrBusy:

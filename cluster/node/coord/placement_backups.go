@@ -10,7 +10,7 @@ import (
 	"tributary/watch"
 )
 
-// Backups start only with a timeline. A repair, which gives shards new backups, is therefore a move.
+// A repair gives shards new backups. Unless a handover can do that, it is a move, and the backups start with its timeline.
 
 // fitBackups returns the node of each shard's backup, or "" where there is no room, if the primaries are on owners and
 // the timeline starts from checkpoint from. It returns nil for a job without backups.
@@ -73,8 +73,7 @@ func (p *placement) repairObstacle(now time.Duration) string {
 	if why := p.awaitsFailedServer(now); why != "" {
 		return why
 	}
-	silent := func(o ledger.Server) bool { return !p.heard(o, now) }
-	if !p.servers.Gathered(now) || slices.ContainsFunc(p.led.Servers, silent) {
+	if !p.allHeard(now) {
 		return "a server of the job does not answer"
 	}
 	from := p.led.Newest()

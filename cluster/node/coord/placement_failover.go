@@ -55,11 +55,11 @@ func (p *placement) dueFailover(now time.Duration) *ledger.Decision {
 	for k := range p.shards.all {
 		b, has := p.led.Backup(k)
 		stalled := p.shards.all[k].lag.stalled(now)
-		if has && stalled >= stalledAfter && p.heard(p.led.Owner(k), now) {
+		if has && stalled >= stalledAfter && p.canContinue(k, p.led.Owner(k), now) {
 			// One decision also removes the server's other stalled backups, whose reports may be a moment later.
 			return p.failover(ledger.Failure{Node: b.Node, Cause: ledger.Stalled, Millis: stalled.Milliseconds()}, func(k int, on ledger.Server) bool {
 				isBackup := on == b && on != p.led.Owner(k)
-				return isBackup && p.shards.all[k].lag.stalled(now) >= stalledAfter/2 && p.heard(p.led.Owner(k), now)
+				return isBackup && p.shards.all[k].lag.stalled(now) >= stalledAfter/2 && p.canContinue(k, p.led.Owner(k), now)
 			})
 		}
 	}
@@ -95,7 +95,12 @@ func (p *placement) noteReplaced(b *roster.Beat) {
 // dispensable reports whether every shard that has a replica on server o has its other replica on a server that is
 // heard. If not, a failover would not let the job continue, and o may yet come back.
 func (p *placement) dispensable(o ledger.Server, now time.Duration) bool {
-	return p.hasPartners(o, func(other ledger.Server) bool { return p.heard(other, now) })
+	return p.hasPartners(o, func(k int, other ledger.Server) bool { return p.canContinue(k, other, now) })
+}
+
+// canContinue reports whether the replica of shard k on server o could continue without the other one.
+func (p *placement) canContinue(k int, o ledger.Server, now time.Duration) bool {
+	return p.heard(o, now) && p.hasState(k, o)
 }
 
 // exitsByFailover reports whether server o is about to exit, and servers that stay have all of its shards. The job then
@@ -104,16 +109,18 @@ func (p *placement) exitsByFailover(o ledger.Server, now time.Duration) bool {
 	if s := p.servers.Get(o.Node); s == nil || !s.Is(roster.Exits) || !p.active() || p.led.AtStop() {
 		return false
 	}
-	return p.hasPartners(o, func(other ledger.Server) bool { return p.servers.Get(other.Node).Stays(now) && !p.restarted(other) })
+	return p.hasPartners(o, func(_ int, other ledger.Server) bool {
+		return p.servers.Get(other.Node).Stays(now) && !p.restarted(other)
+	})
 }
 
 // hasPartners reports whether every shard that has a replica on server o has another one on a server that is usable.
-func (p *placement) hasPartners(o ledger.Server, usable func(ledger.Server) bool) bool {
+func (p *placement) hasPartners(o ledger.Server, usable func(shard int, other ledger.Server) bool) bool {
 	for k := range p.led.Owners {
 		b, has := p.led.Backup(k)
 		owner := p.led.Owner(k)
-		needsPrimary := owner == o && !(has && usable(b))
-		needsBackup := has && b == o && !usable(owner)
+		needsPrimary := owner == o && !(has && usable(k, b))
+		needsBackup := has && b == o && !usable(k, owner)
 		if needsPrimary || needsBackup {
 			return false
 		}

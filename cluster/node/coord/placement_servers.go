@@ -98,7 +98,7 @@ const intactFor = 50 * time.Millisecond
 // doubtServers makes the next call of [placement.broken] examine all servers.
 func (p *placement) doubtServers() { p.intactUntil = 0 }
 
-// broken reports whether a shard has no replica left, because each of its servers has restarted or is lost. At the
+// broken reports whether a shard has lost its state, because each server that had it has restarted or is lost. At the
 // checkpoint of a stop, where a new timeline loses nothing, any restart counts: an amendment restarts all servers.
 // A lost server may have returned during a pause of the coordinator, which therefore reads its heartbeats first.
 func (p *placement) broken(now time.Duration) bool {
@@ -114,7 +114,8 @@ func (p *placement) broken(now time.Duration) bool {
 		return true
 	}
 	for k := range p.placed.Owners {
-		if b, has := p.placed.Backup(k); gone(p.placed.Owner(k)) && (!has || gone(b)) {
+		left := slices.DeleteFunc(p.placed.Pair(k), gone)
+		if len(left) == 0 || len(left) == 1 && p.cannotGetState(k, left[0], gone, now) {
 			return true
 		}
 	}

@@ -11,7 +11,8 @@ import (
 
 // describeBackups adds the job's backups and failovers to s, whose shards are already listed.
 func (rp *reporter) describeBackups(s *watch.Status, now time.Duration) {
-	s.Failovers = rp.led.Failovers
+	s.Failovers = rp.led.Failovers - rp.led.Handovers
+	s.Handovers = rp.led.Handovers
 	if rp.led.LastFailover != nil {
 		f := rp.led.LastFailover
 		took, step := time.Duration(f.Millis)*time.Millisecond, f.Step
@@ -25,15 +26,16 @@ func (rp *reporter) describeBackups(s *watch.Status, now time.Duration) {
 		return
 	}
 	s.Replicas = 2
-	for k := range s.Shards {
-		b, _ := rp.led.Backup(k)
-		s.Shards[k].Backup = b.Node
+	var exposed []int
+	for k := range rp.led.Owners {
+		if b, has := rp.led.Backup(k); has && !rp.isStillAlone(k) {
+			s.Shards[k].Backup = b.Node
+		} else {
+			exposed = append(exposed, k)
+		}
 	}
-	if s.Ended() {
-		return
-	}
-	s.WithoutBackup = rp.placement.unprotected()
-	if s.WithoutBackup != nil {
+	if exposed != nil && !s.Ended() {
+		s.WithoutBackup = exposed
 		s.NoBackup = rp.whyNoBackup(now)
 	}
 }
@@ -47,6 +49,8 @@ func (rp *reporter) whyNoBackup(now time.Duration) string {
 		return "the job is stopping"
 	}
 	switch why := rp.placement.repairObstacle(now); {
+	case rp.shards.restarting() != nil:
+		return repairReason
 	case why != "":
 		return why
 	case !rp.cfg.Push.Feedback():
@@ -111,6 +115,10 @@ func (rp *reporter) describeDisk(shard int) string {
 
 // emitFailover adds the event for a failover. was is the state before it.
 func (rp *reporter) emitFailover(d *ledger.Decision, was *ledger.State) {
+	if d.IsHandover() {
+		rp.emitHandover()
+		return
+	}
 	text := describeFailure(d.Failure)
 	order, moved := movesOf(len(d.Owners), func(k int) move { return move{was.Owner(k).Node, d.Owner(k).Node} })
 	for _, m := range order {

@@ -43,7 +43,7 @@ func (rp *reporter) waiting(now time.Duration) *watch.Wait {
 		}
 	}
 	alive, room, backup := len(rp.workers.alive()), rp.forRoom(now), rp.forBackup(now)
-	disk := rp.shards.firstAtDisk()
+	disk, handover := rp.shards.firstAtDisk(), rp.forHandover(now)
 	switch {
 	case disk >= 0 && len(absent) == 0 && !rp.led.Halted: // this also blocks reading the model of a job that has ended
 		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: rp.placement.owners([]int{disk}), Seconds: (now - rp.shards.all[disk].diskAt).Seconds(), Text: rp.shards.all[disk].disk}
@@ -63,6 +63,8 @@ func (rp *reporter) waiting(now time.Duration) *watch.Wait {
 		return nil
 	case backup != nil:
 		return backup
+	case handover != nil:
+		return handover
 	case rp.placement.uncopied != 0 && (rp.led.Stopped || rp.shards.reached() >= rp.cfg.Steps):
 		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - rp.placement.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server makes a copy within 10 s, the checkpoint is recorded with one."}
 	case rp.clients != nil: // It names the missing clients below.

@@ -25,6 +25,9 @@ func printBackups(w io.Writer, s *watch.Status, words statusWords) {
 	if f := s.LastFailover; f != nil {
 		fmt.Fprintf(w, "failovers\t%d; the last was at %s %d and took %.1f s: %s\n", s.Failovers, words.step, f.Step, f.Seconds, f.Text)
 	}
+	if s.Handovers > 0 {
+		fmt.Fprintf(w, "handovers\t%d\n", s.Handovers)
+	}
 	if s.StreamRefused+s.StreamDamaged > 0 {
 		fmt.Fprintf(w, "replication\tmessages refused for their sender or term: %d; damaged and sent again: %d\n", s.StreamRefused, s.StreamDamaged)
 	}

@@ -42,8 +42,12 @@ func (b *backupLog) lines(s *watch.Status) (lines []string) {
 		if b.exposedIn = s.Timeline; s.NoBackup != b.why && s.NoBackup != watch.Repairing {
 			lines, b.why = append(lines, v.Text), s.NoBackup
 		}
-	case b.exposedIn > 0 && s.Timeline > b.exposedIn && s.State == watch.Running:
-		lines, b.exposedIn, b.why = append(lines, fmt.Sprintf("repair at step %d: every shard has a backup again", s.Checkpoint)), 0, ""
+	case b.exposedIn > 0 && (s.Timeline > b.exposedIn || s.Handovers > 0) && s.State == watch.Running:
+		step := s.Checkpoint // of the move
+		if s.Timeline == b.exposedIn {
+			step = s.Step
+		}
+		lines, b.exposedIn, b.why = append(lines, fmt.Sprintf("repair at step %d: every shard has a backup again", step)), 0, ""
 	}
 	return lines
 }
