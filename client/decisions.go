@@ -8,6 +8,7 @@ import (
 // handleDecisions applies the decisions in m that are next in order, and requests any missing ones.
 func (s *Session) handleDecisions(m *wire.Message) {
 	s.led.NoteExists(m.Seq)
+	s.ranks.noteReassignment(m)
 	known, failovers := s.led.N, s.led.Failovers
 	if len(m.Tail) > 0 && (m.Seq == 0 || m.Seq > known) { // decoding an assignment of many ranks is slow
 		for d := range s.led.Read(m.Tail) {

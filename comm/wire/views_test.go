@@ -57,6 +57,7 @@ var viewCases = []struct {
 	{[]Kind{Push}, PreviewRequest{Wanted: true}, always(PreviewRequestOf), Header{Seq: 1}},
 	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
 	{[]Kind{Serving}, Notice{6}, always(NoticeOf), Header{Nanos: 6}},
+	{[]Kind{News}, Reassignment{6}, always(ReassignmentOf), Header{Lo: 6}},
 	{[]Kind{Held}, Standstill{true, 6}, always(StandstillOf), Header{Count: 1, Hi: 6}},
 	{[]Kind{Serving}, HandoverProgress{6, "a"}, always(HandoverProgressOf), Header{At: 6, Unused: "a"}},
 	{[]Kind{AskPiece, Address}, HandedOver{true}, always(HandedOverOf), Header{Lo: 1}},

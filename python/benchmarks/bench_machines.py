@@ -20,6 +20,7 @@ from statistics import mean, median
 
 import machines_script
 import notice
+import returns
 import spot
 import testbed
 from switch import Switch, address
@@ -247,7 +248,7 @@ def run_turns(names: list[str], turns: int, alone: bool) -> None:
 
 
 def main() -> None:
-    known = [*ROWS, *notice.REPLICAS, *(f"spot:{variant}" for variant in spot.VARIANTS)]
+    known = [*ROWS, *notice.REPLICAS, "returns", *(f"spot:{variant}" for variant in spot.VARIANTS)]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--periods", type=int, default=5, help="the periods of three minutes in the row spot")
@@ -267,6 +268,8 @@ def main() -> None:
         run_turns(rows, args.turns, args.alone)
     if rows := [name for name in names if name in notice.REPLICAS]:
         notice.run(rows, args.turns)
+    if "returns" in names:
+        returns.run(args.turns)
     if variants := [name.split(":")[1] for name in names if name.startswith("spot:")]:
         spot.run(variants, args.periods)
 

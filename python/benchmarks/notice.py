@@ -10,6 +10,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import os
+import socket
 import subprocess
 import sys
 import time
@@ -24,12 +25,14 @@ from switch import Switch, address
 MACHINES, MBIT, PARAMETERS = 4, 25, 1 << 20
 BACKWARD, INTO_STEP, NOTICE = 2.5, 2, 25  # seconds
 WARMUP, LOST_IN, LAST = 2, 4, 8  # steps; the repair of the replicas ends before the last one
-REPLICAS = {"notice:default": 1, "notice:replicas": 2}
+REPLICAS = {"notice:one-replica": 1, "notice:replicas": 2}
 
 
 class Batch(NamedTuple):
     time: float  # when it began
     step: float
+    rank: float
+    machine: float
 
 
 class Cost(NamedTuple):
@@ -49,22 +52,31 @@ def await_step(switch: Switch, step: int) -> float:
     return min(batch.time for batch in batches(switch) if batch.step == step)
 
 
-def measure(replicas: int, event: str) -> Cost:
-    command = [testbed.PS, "run", "--python", sys.executable, "--job", "job", "--replicas", str(replicas)]
+def launch(switch: Switch, machine: int, *flags: str) -> subprocess.Popen:
+    (switch.folder / "batches").touch()
+    command = [testbed.PS, "run", "--python", sys.executable, "--job", "job", *flags]
     command += ["--machines", ",".join(map(address, range(MACHINES))), os.path.abspath(__file__)]
+    return switch.start(*switch.on(machine), *command)
+
+
+def lose(switch: Switch, launcher: subprocess.Popen, event: str, step_began: float) -> None:
+    """Cuts the power of the last machine during a step, after a notice if that is the event."""
+    time.sleep(max(0, step_began + INTO_STEP - time.monotonic()))
+    if event == "notice":
+        launcher.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            launcher.wait(NOTICE)
+    switch.unplug(MACHINES - 1)
+    if launcher.poll() is None:
+        testbed.kill_tree(launcher.pid)
+
+
+def measure(replicas: int, event: str) -> Cost:
     with Switch(MACHINES, MBIT) as switch:
-        (switch.folder / "batches").touch()
-        *_, launcher = [switch.start(*switch.on(machine), *command) for machine in range(MACHINES)]
+        *_, launcher = [launch(switch, machine, "--replicas", str(replicas)) for machine in range(MACHINES)]
         began = await_step(switch, LOST_IN)
         calm = (began - await_step(switch, WARMUP)) / (LOST_IN - WARMUP)
-        time.sleep(max(0, began + INTO_STEP - time.monotonic()))
-        if event == "notice":
-            launcher.terminate()
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                launcher.wait(NOTICE)
-        switch.unplug(MACHINES - 1)
-        if launcher.poll() is None:
-            testbed.kill_tree(launcher.pid)
+        lose(switch, launcher, event, began)
         lost = await_step(switch, LAST) - began - (LAST - LOST_IN) * calm
         return Cost(calm, lost, sum(batch.step < LAST for batch in batches(switch)) - LAST * MACHINES)
 
@@ -90,8 +102,9 @@ def train() -> None:
     model = sleeping_model(PARAMETERS, BACKWARD)
     optimizer = tributary.Optimizer(model, "job", overlap=True, rule="adamw", lr=1e-4, steps=10**5)
     while not optimizer.ended:
+        rank, step = optimizer.unit
         with open("batches", "a") as log:
-            log.write(f"{time.monotonic()} {optimizer.unit[1]}\n")
+            log.write(f"{time.monotonic()} {step} {rank} {socket.gethostname()[1:]}\n")
         optimizer.zero_grad(set_to_none=True)
         model().backward()
         optimizer.step()

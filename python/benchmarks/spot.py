@@ -23,8 +23,8 @@ from switch import Switch, address
 MBIT = 25
 PERIOD, AWAY = 180, 30  # seconds
 WARMUP, CALM = 3, 20  # steps before the first loss
-SETTINGS: dict[str, dict] = {"default": {}, "replicas": {}, "bundle": {}, "5m": {"checkpoint": {"after": "5m"}}}
-REPLICAS = {"replicas": 2, "bundle": 2}
+SETTINGS: dict[str, dict] = {"default": {}, "bundle": {}, "one-replica": {}, "5m": {"checkpoint": {"after": "5m"}}}
+FLAGS = {"one-replica": ["--replicas", "1"], "5m": ["--replicas", "1"]}
 BUNDLES = {"bundle": 3}  # the ranks of a machine, which share the time of its batch
 SAVE_AFTER = {"torchrun": 300, "torchrun-30s": 30}  # seconds between checkpoints; our default has 30 at the least
 VARIANTS = [*SETTINGS, *SAVE_AFTER]
@@ -61,7 +61,7 @@ class Cluster:
             command = [testbed.PS, "run", "--python", sys.executable, "--job", "job"]
             command += ["--machines", ",".join(map(address, range(MACHINES)))]
             bundle = BUNDLES.get(self.variant, 1)
-            command += ["--replicas", str(REPLICAS.get(self.variant, 1)), "--bundle", str(bundle)]
+            command += [*FLAGS.get(self.variant, []), "--bundle", str(bundle)]
             command += [spot_script.__file__, json.dumps(SETTINGS[self.variant]), str(bundle)]
         return self.switch.start(*self.switch.on(machine), *command, TORCH_DISABLE_SHARE_RDZV_TCP_STORE="1").pid
 

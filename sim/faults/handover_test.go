@@ -129,3 +129,17 @@ func TestOlderServerKeepsTheMove(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 }
+
+// With the timeout of default replicas, a machine can stand still for 1.8 s, even the coordinator's.
+func TestShortStandstillCausesNoFailover(t *testing.T) {
+	p := handingOver()
+	p.Backups.Failover = 3 * time.Second
+	w := scene(t, p, func(w *world) {
+		for i, n := range w.servers {
+			w.after(time.Duration(2+3*i)*time.Second, func() { n.live().pause(1800 * time.Millisecond) })
+		}
+	})
+	if c := w.counts; c.Pauses != 4 || c.Failovers != 0 || c.Timelines != 1 {
+		t.Errorf("%+v", c)
+	}
+}

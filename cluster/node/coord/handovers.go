@@ -131,10 +131,13 @@ func (ho *handovers) due(now time.Duration) *ledger.Decision {
 	return ho.placement.nextHandover(step, now)
 }
 
-// delaysRanks reports whether a further worker should get its ranks only when the next step begins, because it would now
-// repeat the others' work. It does not wait for a step that takes unusually long.
-func (ho *handovers) delaysRanks(now time.Duration) bool {
+// isMidStep reports whether a further worker would delay the open step if it got ranks now. That is not so at the step's
+// beginning, or if the step takes unusually long.
+func (ho *handovers) isMidStep(now time.Duration) bool {
 	lasts := now - ho.open.at
 	handsOver := ho.stop.barrier == ho.open.step || ho.shards.restarting() != nil
-	return ho.stop.trains() && lasts < 2*ho.stepTook && (lasts > ho.stepTook/8 || handsOver)
+	return ho.stop.trains() && lasts < 2*ho.stepTook && (lasts > ho.stepTook/4 || handsOver)
 }
+
+// nextStep returns the first step of the update after the open one.
+func (ho *handovers) nextStep() uint64 { return ho.open.step + ho.cfg.Phases }

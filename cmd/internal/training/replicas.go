@@ -2,7 +2,10 @@ package training
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
+	"tributary/cluster/admin"
 	"tributary/job"
 )
 
@@ -15,6 +18,31 @@ func (o *Options) withReplicas(spec *job.Spec, q *Description) *job.Spec {
 	with := *spec
 	with.Replicas = o.Replicas
 	return &with
+}
+
+// failoverOfMachines is the default of timeouts.failover beside default replicas. A machine that also trains can stand
+// still for longer than a dedicated server.
+const failoverOfMachines = 3 * time.Second
+
+// withDefaultReplicas gives a new job on listed machines second replicas, if they cost little.
+func (c candidates) withDefaultReplicas(rec *job.Record, m Machines, q *Description) *job.Record {
+	isOlder := func(x admin.Server) bool { return x.Format < job.MaxFormat() }
+	if m.Servers == 0 || q.names("replicas") || slices.ContainsFunc(c, isOlder) {
+		return rec
+	}
+	p := c.compile(rec)
+	if p == nil {
+		return rec
+	}
+	if bytes, whyNot := p.DefaultReplicas(m.Count == m.Servers); whyNot != "" || bytes > c.leastMemory() {
+		return rec
+	}
+	return c.ifRoom(rec, func(s *job.Spec) {
+		s.Replicas = 2
+		if !q.names("timeouts", "failover") {
+			s.Timeouts.Failover = job.Duration(failoverOfMachines)
+		}
+	})
 }
 
 // unusedReplicas returns a warning if the job that the script joins has another number of replicas than the launcher

@@ -3,6 +3,7 @@ package training
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"tributary/job"
 )
@@ -58,6 +59,43 @@ func TestExistingJobKeepsItsReplicas(t *testing.T) {
 			if got := rec.Spec.With(e.changes).Replicas; err != nil || len(kept) > 0 || got != want {
 				t.Errorf("%d machines, %q: the job has replicas %d, want %d (%v, %v)", m.Count, fields, got, want, kept, err)
 			}
+		}
+	}
+}
+
+func TestDefaultReplicas(t *testing.T) {
+	const float32s = `"encoding":"f32",`
+	for _, c := range []struct {
+		fields, explained string
+		listed, train     int
+		memory            int64
+		failover          time.Duration // 0: the job has one replica
+	}{
+		{float32s, "each shard has one", 4, 4, 256e9, 3 * time.Second},
+		{float32s + `"optimizer":{"rule":"adamw","clip":1},`, "each shard has one", 3, 3, 256e9, 3 * time.Second},
+		{float32s + `"timeouts":{"failover":"5s"},`, "each shard has one", 4, 4, 256e9, 5 * time.Second},
+		{float32s + `"replicas":1,`, "sets no replicas", 4, 4, 256e9, 0},
+		{float32s, "fewer than three", 2, 2, 256e9, 0},
+		{float32s, "that all train", 4, 2, 256e9, 0},
+		{float32s, "of memory", 4, 4, 24e9, 0},
+		{"", "add 17 % to a link's traffic", 4, 4, 256e9, 0},
+		{float32s + `"optimizer":{"rule":"external"},`, "optimizer's state", 4, 4, 256e9, 0},
+		{float32s + `"staleness":1,`, "every push", 4, 4, 256e9, 0},
+	} {
+		m := Machines{Count: c.train, Processes: 8, Bundle: 8, Ranks: 8 * c.train, Place: Place{Servers: c.listed}}
+		servers := fourServers(c.memory)[:c.listed]
+		q, spec := largeScript(t, c.fields)
+		rec, _ := fitted(servers, m, q, spec)
+		rec = servers.withDefaultReplicas(rec, m, q)
+		if rec.Spec.HasBackups() != (c.failover > 0) || time.Duration(rec.Spec.Timeouts.Failover) != c.failover {
+			t.Errorf("%+v: the job has replicas %d and %+v", c, rec.Spec.Replicas, rec.Spec.Timeouts)
+		}
+		if text := servers.compile(rec).Explain(); !strings.Contains(text, c.explained) {
+			t.Errorf("%+v is explained as\n%s", c, text)
+		}
+		spec.Ranks = rec.Spec.Ranks
+		if e, kept, err := editOf(rec, spec, q.Job); err != nil || len(e.changes)+len(kept) > 0 {
+			t.Errorf("%+v: the same script changes %v, and keeps %v: %v", c, e.changes, kept, err)
 		}
 	}
 }

@@ -113,6 +113,9 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 		return nil, false, err
 	}
 	rec = servers.fit(rec, s.Machines, q, s.Conn.Warn)
+	if s.OneServer && s.Replicas == 0 { // The launchers have started these servers.
+		rec = servers.withDefaultReplicas(rec, s.Machines, q)
+	}
 	var values *admin.First
 	if q.Values {
 		values = &admin.First{Params: s.Conn.Memory.File, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.Conn.Waiting}
