@@ -44,7 +44,7 @@ func (p *Pipeline) replicaTraffic(besideWorkers bool) float64 {
 
 // explainOneReplica adds the row of [Pipeline.Explain] on why a script's job on several servers has no backups.
 func (p *Pipeline) explainOneReplica(row func(name, format string, args ...any)) {
-	if p.Servers < 2 || !p.Spec.OwnWorkers() || p.Spec.Kind().HasRounds() {
+	if p.Servers < 2 || !p.launched {
 		return
 	}
 	bytes, whyNot := p.DefaultReplicas(true)

@@ -40,7 +40,7 @@ func TestStudies(t *testing.T) {
 func TestLapses(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		var total Counts
-		for seed, left := uint64(Registered), number(t, "FAULT_SEEDS", 3); left > 0; seed++ {
+		for seed, left := uint64(Registered), number(t, "FAULT_SEEDS", 5); left > 0; seed++ {
 			if p := NewPlan(seed); !p.Study.Lapses || !p.repeatsFailedRounds() || p.Secure != secure ||
 				!secure && p.Waits.Quorum < p.Workers { // Other sites would take the place of one that fails.
 				continue

@@ -35,7 +35,7 @@ func TestUnfitServerIsReplaced(t *testing.T) {
 				})
 			})
 			led, unfit := &w.auth.led, w.servers[i].name
-			if f := led.LastFailover; led.Failovers != 1 || f.Node != unfit || f.Cause != ledger.Unfit || led.Rollbacks > 0 {
+			if f := led.LastFailover; w.counts.Failovers != 1 || f.Node != unfit || f.Cause != ledger.Unfit || led.Rollbacks > 0 {
 				t.Errorf("%s of %s: %d failovers, the last %+v; %d rollbacks", name, unfit, led.Failovers, f, led.Rollbacks)
 			}
 			if later <= stood+2*p.CutEvery || w.counts.Repairs != 1 || led.Has(unfit) || w.leader().name == unfit {

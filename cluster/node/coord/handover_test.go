@@ -77,6 +77,8 @@ func TestOnlyLoadedReplicasArePromoted(t *testing.T) {
 		o.beats = o.beats[1:]
 		o.beats[0].Handover = wire.HandoverProgress{Decision: o.c.led.N, Lacking: lacking}
 		o.restart()
+		o.join("a", 1)
+		o.join("b", 2)
 		if o.pass(5 * time.Second); strings.Join(o.c.led.Nodes(), " ") != want {
 			t.Errorf("if ps-2 lacks %q, the primaries are on %v", lacking, o.c.led.Nodes())
 		}

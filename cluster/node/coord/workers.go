@@ -13,11 +13,12 @@ import (
 type workerSet struct {
 	*core
 
-	byName map[string]*worker
-	order  []*worker       // the workers, by name
-	enlist map[string]bool // the workers whose incarnations the store is writing
-	moves  uint64          // counts the workers' joins, departures and state changes
-	viewed uint64          // value of moves when the rank assignment was last found to be current
+	byName  map[string]*worker
+	order   []*worker       // the workers, by name
+	enlist  map[string]bool // the workers whose incarnations the store is writing
+	moves   uint64          // counts the workers' joins, departures and state changes
+	viewed  uint64          // value of moves when the rank assignment was last found to be current
+	delayed uint64          // value of moves when a new assignment was last left for the next step
 
 	timeouts []stepTimeout // the latest ones, the oldest first
 	brokers  brokerSet
@@ -78,6 +79,9 @@ func (ws *workerSet) noteChange() { ws.moves++ }
 
 // markViewed records that the rank assignment suits the workers as they are now.
 func (ws *workerSet) markViewed() { ws.viewed = ws.moves }
+
+// markDelayed records that the workers as they are now need another rank assignment, which may wait.
+func (ws *workerSet) markDelayed() { ws.delayed = ws.moves }
 
 // enter registers w, replacing any worker of the same name.
 func (ws *workerSet) enter(w *worker) {

@@ -60,8 +60,10 @@ func (b *testbed) killAndRepair(victim string) (failover, repair time.Duration, 
 	if err := b.serve(victim); err != nil {
 		return 0, 0, err
 	}
-	timeline := b.last.Timeline
-	repair, err = b.longestPause(func(s *watch.Status) bool { return s.Timeline > timeline && s.WithoutBackup == nil })
+	timeline, handovers := b.last.Timeline, b.last.Handovers
+	repair, err = b.longestPause(func(s *watch.Status) bool {
+		return (s.Timeline > timeline || s.Handovers > handovers) && s.WithoutBackup == nil
+	})
 	if err == nil && b.last.Rollbacks > 0 {
 		err = fmt.Errorf("the job rolled back after the kill of %s, although it has backups", victim)
 	}
