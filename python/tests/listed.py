@@ -88,11 +88,14 @@ class Machines(Launch):
     program = [PROGRAMS["TRIBUTARY_PS"]]
     side_by_side = True  # run.py gives each test a process.
     arguments = ()  # of the script
+    replica_flags = ("--replicas", "1")  # Most tests are about rollbacks and moves.
 
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
         self.disks = {}  # the folder of each place whose first machine has gone
         self.spare_numbers = itertools.count(100)
+        if "replicas" in settings:
+            self.replica_flags = ()
         self.new_hosts(count)
         plain = {"chunk": 256}
         settings = {**plain, "checkpoint": {"every": 10}, **settings}
@@ -134,6 +137,8 @@ class Machines(Launch):
     def launch(self, i, *flags):
         if i > 0 and not self.shared and not (self.folder(i) / "keys").exists():
             self.copy_keys(i)
+        if "--replicas" not in flags:
+            flags = (*self.replica_flags, *flags)
         return self._start(i, self.home(i), "--machines", ",".join(self.hosts), "--host", self.hosts[i], *flags)
 
     def unlisted(self, *flags):

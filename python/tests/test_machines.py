@@ -47,16 +47,6 @@ class Losses(Machines):
         self.assertEqual(min(self.pulled()), 23)
         self.assertNotRegex(self.outputs(), "level=|reconnecting")
 
-    def test_replicas_repeat_no_step(self):
-        self.prepare(3)
-        self.says(self.unlisted("--replicas", "2"), "list two or more machines")
-        first, *others = self.launch_all("--replicas", "2")
-        self.reach(13)
-        self.forget_steps()
-        first.lose_power()
-        self.completes(others, ranks=3)
-        self.assertGreaterEqual(min(self.pulled()), 13)
-
     def test_all_are_killed_and_a_majority_resumes(self):
         self.prepare(3)
         launchers = self.launch_all()

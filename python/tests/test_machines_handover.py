@@ -1,0 +1,82 @@
+"""`tributary run --machines LIST` with its default replicas: a machine leaves and returns, and the job never moves."""
+
+import unittest
+
+from cluster import long
+from listed import Machines
+
+# One process alone names the settings that --machines chooses.
+TORCH_SCRIPT = """
+import hashlib, os, pathlib, time
+import torch
+import tributary
+
+ROOT, ME = pathlib.Path(__file__).parent, os.environ.get("MACHINE")
+settings = {"checkpoint": {"every": 10}, "timeouts": {"replace": "3s", "failover": "3s"}} if ME else ALONE
+torch.manual_seed(0)
+model = torch.nn.Linear(256, 256, dtype=getattr(torch, DTYPE))
+opt = tributary.wrap(model, torch.optim.AdamW(model.parameters()), steps=60, settings={"chunk": 8192, **settings}, **OPTIONS)
+while not opt.ended:
+    rank, step = opt.unit
+    with open(ROOT / "steps", "a") as f:
+        f.write(f"{ME or 9} {step}\\n")
+    while ME and step >= int((ROOT / "gate").read_text()):
+        time.sleep(0.05)
+    x = torch.randn(2, 256, generator=torch.Generator().manual_seed(100 * step + rank)).to(model.weight.dtype)
+    opt.zero_grad()
+    (model(x) - x).square().mean().backward()
+    opt.step()
+print("result", hashlib.sha256(b"".join(p.detach().float().numpy().tobytes() for p in model.parameters())).hexdigest())
+"""
+
+
+class Handover(Machines):
+    replica_flags = ()
+
+    def train_until_replicas_on(self, servers):
+        """Lets the job make a step after each look at its status, because a handover needs the end of one."""
+        def has_settled(status):
+            self.assertEqual(status["timeline"], 1, self.outputs())
+            self.gate(status["step"] + 1)
+            return {shard.get(role) for shard in status["shards"] for role in ("node", "backup")} == servers
+
+        self.wait_for_status(1, f"all replicas on {servers}", has_settled)
+
+    def lose_and_return(self, *flags):
+        launchers = self.launch_all(*flags)
+        self.reach(13)
+        self.says(launchers[1], "has two replicas of each shard")
+        self.forget_steps()
+        launchers[0].lose_power()
+        self.train_until_replicas_on({"ps-2", "ps-3"})
+        launchers[0].kill()
+        launchers[0] = self.launch(0, *flags)
+        self.says(launchers[0], "resuming at step")
+        self.train_until_replicas_on({"ps-1", "ps-2", "ps-3"})
+        self.assertGreaterEqual(min(self.pulled()), 13)
+        return launchers
+
+    def test_default_replicas_repeat_no_step(self):
+        self.prepare(3, shared=True, steps=100, timeouts={"replace": "3s"})
+        self.says(self.unlisted("--replicas", "2"), "list two or more machines")
+        self.preempt(self.lose_and_return())
+        alone = self.unlisted()
+        self.completes([alone], ranks=3)
+        self.assertNotRegex(alone.output, "replica|backup")
+
+    def keeps_its_result(self, dtype, options, alone, bundle):
+        self.prepare(3, steps=60)
+        self.script(TORCH_SCRIPT, start=f"DTYPE, OPTIONS, ALONE = {dtype!r}, {options}, {alone}")
+        self.completes(self.lose_and_return("--replicas", "2", "--bundle", str(bundle)), 3 * bundle, bundle)
+
+    @long
+    def test_clipped_bundles_in_bfloat16(self):
+        self.keeps_its_result("bfloat16", {"clip": 0.01}, {"encoding": "native", "bundle_parts": 2}, bundle=4)
+
+    @long
+    def test_optimizer_in_the_workers(self):
+        self.keeps_its_result("float32", {"rule": "external"}, {}, bundle=1)
+
+
+if __name__ == "__main__":
+    unittest.main()
