@@ -37,12 +37,12 @@ func (c candidates) withDefaultReplicas(rec *job.Record, m Machines, q *Descript
 	if bytes, whyNot := p.DefaultReplicas(m.Count == m.Servers); whyNot != "" || bytes > c.leastMemory() {
 		return rec
 	}
-	return c.ifRoom(rec, func(s *job.Spec) {
-		s.Replicas = 2
-		if !q.names("timeouts", "failover") {
-			s.Timeouts.Failover = job.Duration(failoverOfMachines)
-		}
-	})
+	with := c.ifRoom(rec, func(s *job.Spec) { s.Replicas = 2 })
+	if with != rec && !q.names("timeouts", "failover") {
+		// This counts like a change by a command, so a script that names other timeouts does not differ from its job.
+		with.Spec.Timeouts.Failover = job.Duration(failoverOfMachines)
+	}
+	return with
 }
 
 // unusedReplicas returns a warning if the job that the script joins has another number of replicas than the launcher

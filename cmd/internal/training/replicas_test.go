@@ -74,6 +74,7 @@ func TestDefaultReplicas(t *testing.T) {
 		{float32s, "each shard has one", 4, 4, 256e9, 3 * time.Second},
 		{float32s + `"optimizer":{"rule":"adamw","clip":1},`, "each shard has one", 3, 3, 256e9, 3 * time.Second},
 		{float32s + `"timeouts":{"failover":"5s"},`, "each shard has one", 4, 4, 256e9, 5 * time.Second},
+		{float32s + `"timeouts":{"replace":"5s"},`, "each shard has one", 4, 4, 256e9, 3 * time.Second},
 		{float32s + `"replicas":1,`, "sets no replicas", 4, 4, 256e9, 0},
 		{float32s, "fewer than three", 2, 2, 256e9, 0},
 		{float32s, "that all train", 4, 2, 256e9, 0},
