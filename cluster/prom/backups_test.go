@@ -31,7 +31,7 @@ func TestBackups(t *testing.T) {
 		}
 	}
 	series := gather(t, source{p, crowded("plain")}, time.Now())
-	if with, without := len(series["a"]), len(series["plain"]); with > 150 || with != without+8 {
-		t.Errorf("a job has %d series with backups and %d without, want 8 more and at most 150", with, without)
+	if with, without := len(series["a"]), len(series["plain"]); with > 150 || with != without+9 {
+		t.Errorf("a job has %d series with backups and %d without, want 9 more and at most 150", with, without)
 	}
 }

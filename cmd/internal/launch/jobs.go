@@ -178,6 +178,8 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 		case s.State == watch.Halted:
 			err = errors.Join(err, fmt.Errorf("%w%s", haltedError(name, &s), l.requests().Advice(ctx, name)))
 		case l.cmd.EOF:
+		case s.State == watch.Stopped && s.Step == 0:
+			l.out.say("job %q stopped at %s 0 of %d; the same command resumes it", name, unit, s.Steps)
 		case s.State == watch.Stopped:
 			l.out.say("job %q stopped at %s %d of %d, with a checkpoint; the same command resumes it", name, unit, s.Step, s.Steps)
 		case l.cluster.finished[name] != steps: // If the job finished in an earlier run, the script has said so.
