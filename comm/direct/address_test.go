@@ -34,7 +34,7 @@ func TestAddressIsNotRequestedAgainWhileAnswersArrive(t *testing.T) {
 			r.routes[at] = &route{since: time.Now(), asked: time.Now(), known: make(chan struct{})}
 		}
 		<-time.After(2 * time.Second)
-		r.learn(answered, 0, "", "")
+		r.learn(answered, 0, "", "", 1)
 		if !r.pending(silent, r.routes[silent]) || conn.requests != 0 {
 			t.Errorf("%d requests just after another shard's answer, want none and a pending route", conn.requests)
 		}

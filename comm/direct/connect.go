@@ -60,14 +60,15 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 // dial connects to the endpoint at addr, or else to its port on the broker's host: a machine with several addresses
 // may have announced the wrong one. The endpoint's ID and certificate keep another server from being taken for it.
 func (r *Router) dial(ctx context.Context, n *node, addr string) (*Conn, error) {
-	c, err := dial(ctx, addr, r.as(n), r.workers.Load())
+	sockets := int(n.sockets.Load())
+	c, err := dial(ctx, addr, r.as(n), r.workers.Load(), sockets)
 	hostPort, identity, _ := strings.Cut(addr, " ")
 	host, port, _ := net.SplitHostPort(hostPort) // A malformed address has failed already.
 	if err == nil || identity == "" || r.brokerHost == "" || r.brokerHost == host {
 		return c, err
 	}
 	beside := net.JoinHostPort(r.brokerHost, port) + " " + identity
-	if c, err := dial(ctx, beside, r.as(n), r.workers.Load()); err == nil {
+	if c, err := dial(ctx, beside, r.as(n), r.workers.Load(), sockets); err == nil {
 		return c, nil
 	}
 	return nil, err
@@ -97,7 +98,7 @@ func (r *Router) use(ctx context.Context, n *node, c *Conn, addr string) {
 	r.mu.Unlock()
 	// The endpoint must register the subscriptions before it receives any request.
 	if err := c.Flush(ctx); err == nil {
-		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near(), "tls", c.encrypted())
+		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near(), "tls", c.encrypted(), "sockets", c.sockets())
 		r.mu.Lock()
 		n.conn, n.failed, n.reason = c, false, ""
 		r.mu.Unlock()

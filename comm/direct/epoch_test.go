@@ -30,7 +30,7 @@ func TestAddressBeforeEpoch(t *testing.T) {
 		n.access[at.member] = ""
 		n.subs = &Conn{link: &link{nc: socket}}
 		r.nodes[r.nodeKey(address, "")] = n
-		r.learn(at, epoch, address, "")
+		r.learn(at, epoch, address, "", 1)
 		return func() bool { return socket.SetDeadline(time.Time{}) == io.ErrClosedPipe }
 	}
 	send(1)

@@ -39,6 +39,9 @@ func TestStays(t *testing.T) {
 		same     bool
 	}{
 		{worker, "in", wire.Push, wire.F32, true},
+		{worker, "in", wire.Push, wire.BundleMean, true},
+		{worker, "in", wire.Push, wire.BundleMeanBF16, true},
+		{worker, "in", wire.Push, wire.PartMean, true},
 		{worker, "in", wire.Push, wire.Rows, false}, // its structure must not change
 		{node, "out", wire.Params, wire.F32, true},
 	} {

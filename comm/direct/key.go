@@ -52,6 +52,7 @@ func ReadKey(file []byte) (*Key, error) {
 // hello is the body of a client's CONNECT line.
 type hello struct {
 	Credentials
+	position
 	Job       string `json:"job,omitempty"` // Job and Worker accompany Access
 	Worker    string `json:"worker,omitempty"`
 	Access    string `json:"access,omitempty"`

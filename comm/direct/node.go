@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tributary/comm"
@@ -28,6 +29,8 @@ type node struct {
 	lost   time.Time // when the last connection ended; written only by attach
 	failed bool      // attach has given up, and there has been no connection since
 	reason string    // why the endpoint of a live server cannot be reached, or ""
+
+	sockets atomic.Int64 // for the next connection, as the server last told
 }
 
 func newNode() *node {
@@ -102,7 +105,7 @@ func (r *Router) SubscribeInto(subject string, into comm.Destination, f func(str
 			if wire.HandedOverOf(&m.Header).Is {
 				r.noteHandover(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch)
 			}
-			for _, at := range r.learn(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch, m.Text, string(m.Tail)) {
+			for _, at := range r.learn(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch, m.Text, string(m.Tail), wire.SocketsOf(&m.Header).Count) {
 				r.ask(at)
 			}
 			m.Release()

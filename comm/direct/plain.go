@@ -41,7 +41,7 @@ func (e *Endpoint) usesTLS(nc net.Conn) bool {
 
 // skippedTLS reports whether nc lacks the TLS that the endpoint offers.
 func (e *Endpoint) skippedTLS(nc net.Conn) bool {
-	_, plain := nc.(*progressConn)
+	_, plain := firstSocket(nc).(*progressConn)
 	return plain && e.opts.Certificate != nil
 }
 

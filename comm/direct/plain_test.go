@@ -100,7 +100,7 @@ func TestJobWithTLSSharesNoPlainConnection(t *testing.T) {
 		r.mu.Lock()
 		r.routes[at] = &route{known: make(chan struct{})}
 		r.mu.Unlock()
-		r.learn(at, 0, e.Address(""), e.Grant(AccessRequest{Job: job, Name: "w", Plain: job == "plain"}))
+		r.learn(at, 0, e.Address(""), e.Grant(AccessRequest{Job: job, Name: "w", Plain: job == "plain"}), 1)
 		eventually(t, "the worker connects", func() bool { return r.connTo(subject) != nil })
 		if got := r.connTo(subject).encrypted(); got != (job == "sites") {
 			t.Errorf("job %s: TLS is %v", job, got)

@@ -2,11 +2,12 @@ package direct
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,17 +30,31 @@ func withProgress(nc net.Conn) net.Conn {
 		return nc
 	}
 	c := &progressConn{Conn: nc, from: readerOf(nc)}
-	c.reading.apply = nc.SetReadDeadline
-	c.writing.apply = nc.SetWriteDeadline
+	c.reading = deadline{nc.SetReadDeadline, new(allowance)}
+	c.writing = deadline{nc.SetWriteDeadline, new(allowance)}
 	return c
+}
+
+// shareDeadlines gives the sockets of one connection a common deadline in each direction, which the bytes of all renew.
+func shareDeadlines(sockets []*progressConn) {
+	total := func(count func(net.Conn) int64) func() int64 {
+		return func() (n int64) {
+			for _, c := range sockets {
+				n += count(c.Conn)
+			}
+			return n
+		}
+	}
+	reading, writing := &allowance{count: total(bytesReceived)}, &allowance{count: total(bytesDelivered)}
+	for _, c := range sockets {
+		c.reading.allowance = reading
+		c.writing.allowance = writing
+	}
 }
 
 // renewOnProgress lets progress postpone the deadlines of nc, whose peer has been admitted.
 func renewOnProgress(nc net.Conn) {
-	if secure, ok := nc.(*tls.Conn); ok {
-		nc = secure.NetConn().(*recordConn).Conn
-	}
-	if c, ok := nc.(*progressConn); ok {
+	if c, ok := belowTLS(firstSocket(nc)).(*progressConn); ok {
 		c.reading.allowRenewal()
 		c.writing.allowRenewal()
 	}
@@ -71,8 +86,25 @@ func (c *progressConn) Write(b []byte) (written int, err error) {
 	}
 }
 
-// writeBuffers is like Write, but passes several buffers to one system call.
+// writeBuffers is like Write for several buffers. Large ones in shared memory leave without a copy.
 func (c *progressConn) writeBuffers(bufs net.Buffers) error {
+	for {
+		i := slices.IndexFunc(bufs, c.sendsFile)
+		if i < 0 {
+			return c.copyBuffers(bufs)
+		}
+		if err := c.copyBuffers(bufs[:i]); err != nil {
+			return err
+		}
+		if err := c.sendFile(bufs[i]); err != nil {
+			return err
+		}
+		bufs = bufs[i+1:]
+	}
+}
+
+// copyBuffers passes several buffers to one system call.
+func (c *progressConn) copyBuffers(bufs net.Buffers) error {
 	for {
 		n, err := bufs.WriteTo(c.Conn)
 		if !c.writing.resumes(n, err) {
@@ -88,11 +120,20 @@ const checksPerTimeout = 12
 // deadline is the deadline of one direction of a progressConn.
 type deadline struct {
 	apply func(time.Time) error // sets the socket's deadline
+	*allowance
+}
+
+// allowance is the time that one direction of a connection has left.
+type allowance struct {
+	// count, if set, returns the bytes that the system has moved on all sockets. The stream may wait for one socket while
+	// the others fill a slow link, and no read or write sees their bytes.
+	count func() int64
 
 	mu        sync.Mutex    // guards the fields below
 	at        time.Time     // zero if there is no deadline
 	timeout   time.Duration // how far ahead the deadline was when it was set
 	renewable bool
+	counted   int64 // the last result of count
 }
 
 func (d *deadline) allowRenewal() {
@@ -122,13 +163,19 @@ func (d *deadline) resumes(n int64, err error) bool {
 	if d.at.IsZero() {
 		return false
 	}
+	interrupted := errors.Is(err, os.ErrDeadlineExceeded)
+	if interrupted && d.count != nil {
+		total := d.count()
+		n = max(n, total-d.counted)
+		d.counted = total
+	}
 	now := time.Now()
 	left := d.at.Sub(now)
 	if d.renewable {
-		left = min(left+time.Duration(n)*(time.Second/comm.MinRate), d.timeout)
+		left = min(left+time.Duration(min(n, math.MaxInt32))*(time.Second/comm.MinRate), d.timeout)
 		d.at = now.Add(left)
 	}
-	if left <= 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+	if left <= 0 || !interrupted {
 		return false
 	}
 	return d.apply(now.Add(min(left, wake.Align(d.timeout/checksPerTimeout)))) == nil

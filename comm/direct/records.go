@@ -2,13 +2,16 @@ package direct
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"sync"
 )
 
 const (
+	// recordText is the most bytes that a TLS record holds.
+	recordText = 16 << 10
 	// recordBytes bounds the size of a TLS record on the wire.
-	recordBytes = 16<<10 + 2<<10
+	recordBytes = recordText + 2<<10
 	// recordBatch is the number of bytes of TLS records in one system call. It fits into the CPU's second-level cache.
 	recordBatch = 256 << 10
 )
@@ -73,26 +76,60 @@ func (c *recordConn) update(f func()) {
 	f()
 }
 
-// writeAll writes bufs, whose last element is not empty, to nc in few system calls. All of them happen inside nc.Write,
-// so that closing a TLS connection interrupts them at once.
-func writeAll(nc net.Conn, bufs net.Buffers) error {
-	if plain, ok := nc.(*progressConn); ok {
-		return plain.writeBuffers(bufs)
+// belowTLS returns the connection that carries the TLS records of nc, or nc if that is no TLS connection.
+func belowTLS(nc net.Conn) net.Conn {
+	if secure, ok := nc.(*tls.Conn); ok {
+		return secure.NetConn().(*recordConn).Conn
 	}
-	if secure, ok := nc.(*tls.Conn); ok && len(bufs) > 1 {
-		c, out := secure.NetConn().(*recordConn), recordBuffers.Get().(*[recordBatch]byte)
-		defer recordBuffers.Put(out)
-		defer c.update(func() { c.out, c.more = nil, false })
-		c.update(func() { c.out, c.more = out[:0], true })
-		first := bufs[:len(bufs)-1]
-		if _, err := first.WriteTo(nc); err != nil {
-			return err
-		}
-		c.update(func() { c.more = false })
-		bufs = bufs[len(bufs)-1:]
+	return nc
+}
+
+// isEncrypted reports whether nc uses TLS.
+func isEncrypted(nc net.Conn) bool {
+	_, secure := firstSocket(nc).(*tls.Conn)
+	return secure
+}
+
+// writeAll writes bufs, whose last element is not empty, to nc in few system calls.
+func writeAll(nc net.Conn, bufs net.Buffers) error {
+	switch c := nc.(type) {
+	case *stripedConn:
+		return c.writeBuffers(bufs)
+	case *progressConn:
+		return c.writeBuffers(bufs)
+	case *tls.Conn:
+		return writeRecords(c, bufs)
 	}
 	_, err := bufs.WriteTo(nc)
 	return err
+}
+
+// writeRecords implements [writeAll] for TLS. All system calls happen inside nc.Write, so that closing nc interrupts
+// them at once.
+func writeRecords(nc *tls.Conn, bufs net.Buffers) error {
+	last := bufs[len(bufs)-1]
+	lastRecord := (len(last) - 1) / recordText * recordText
+	if len(bufs) > 1 || lastRecord > 0 {
+		c, out := nc.NetConn().(*recordConn), recordBuffers.Get().(*[recordBatch]byte)
+		defer recordBuffers.Put(out)
+		defer c.update(func() { c.out, c.more = nil, false })
+		c.update(func() { c.out, c.more = out[:0], true })
+		bufs[len(bufs)-1] = last[:lastRecord]
+		if _, err := bufs.WriteTo(nc); err != nil {
+			return err
+		}
+		c.update(func() { c.more = false })
+	}
+	_, err := nc.Write(last[lastRecord:])
+	return err
+}
+
+// announcing returns the reader of nc, which is an [announcer] if nc is a TLS connection.
+func announcing(nc net.Conn) io.Reader {
+	if secure, ok := nc.(*tls.Conn); ok {
+		return announcer{secure}
+	}
+	return nc
 }
 
 // announcer reads from a TLS connection, and tells the socket below how much the caller is waiting for. See [readerOf]

@@ -84,7 +84,7 @@ func TestTensorsWaitForBusyServer(t *testing.T) {
 	if send() == nil {
 		t.Error("a push went through the broker before the address was known")
 	}
-	r.learn(at, 0, mute.Addr().String(), "")
+	r.learn(at, 0, mute.Addr().String(), "", 1)
 	nc, err := mute.Accept()
 	if err != nil {
 		t.Fatal(err)

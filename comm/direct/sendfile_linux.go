@@ -8,27 +8,31 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tributary/comm"
+	"tributary/internal/shm"
 )
 
-// sendsFile reports whether the payload of f should go to nc through [sendFile]. That saves the copy into the socket's
-// buffer, but handling many small pages costs more than the copy.
-func sendsFile(nc net.Conn, f *comm.Frame) bool {
-	file, at := f.File()
-	_, plain := nc.(*progressConn)
-	return plain && file != nil && len(f.Lent) >= lateBytes && file.Huge(at)
+// fileBytes is the least length for sendfile, which takes a system call of its own. An eighth of a chunk of 1 MiB is longer.
+const fileBytes = 96 << 10
+
+// sendsFile reports whether b should leave through sendFile. That saves the copy into the socket's buffer, but handling
+// many small pages costs more than the copy.
+func (c *progressConn) sendsFile(b []byte) bool {
+	if _, tcp := c.Conn.(*net.TCPConn); !tcp || len(b) < fileBytes {
+		return false
+	}
+	file, at := shm.Of(b)
+	return file != nil && file.Huge(at)
 }
 
-// sendFile writes the payload of f to nc by passing its pages to the socket. The system reads them until the peer has
-// the data. If they change before that, the peer no longer needs the message and finds that its checksum is wrong.
-func sendFile(nc net.Conn, f *comm.Frame) error {
-	c := nc.(*progressConn)
+// sendFile writes b by passing its pages to the socket. The system reads them until the peer has the data. If they change
+// before that, the peer no longer needs the message and finds that its checksum is wrong.
+func (c *progressConn) sendFile(b []byte) error {
 	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return err
 	}
-	file, from := f.File()
-	at, end := int64(from), int64(from+len(f.Lent))
+	file, from := shm.Of(b)
+	at, end := int64(from), int64(from+len(b))
 	var failed error
 	send := func(socket uintptr) bool {
 		for at < end && failed == nil {

@@ -2,6 +2,7 @@ package direct
 
 import (
 	"bytes"
+	"io"
 	"net"
 	"testing"
 
@@ -37,7 +38,7 @@ func TestSendFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if sendsFile(out, f) != (len(payload) >= 1<<20) || !from.put("PUB ", f) {
+		if out.(*progressConn).sendsFile(f.Lent) != (len(payload) >= 1<<20) || !from.put("PUB ", f) {
 			t.Fatalf("payload %d takes the wrong way, or is not queued", i)
 		}
 	}
@@ -53,5 +54,37 @@ func TestSendFile(t *testing.T) {
 		if m, err := wire.Decode(f.Bytes, nil); err != nil || m.Seq != uint64(i) || !m.Sound() || !bytes.Equal(m.Tail, payload) {
 			t.Fatalf("payload %d arrives changed: %v", i, err)
 		}
+	}
+}
+
+// Pieces leave as pages too. A change after the write therefore reaches a peer that has not read them yet.
+func TestStripesSendFile(t *testing.T) {
+	file, err := shm.Make(2<<20, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if file.Populate(t.Context()); !file.Huge(0) {
+		t.Skip("the system has no huge pages for shared memory")
+	}
+	var near, far []*socket
+	for range 3 {
+		out, in := loopback(t)
+		if err := out.(*net.TCPConn).SetWriteBuffer(2 * fileBytes); err != nil {
+			t.Fatal(err)
+		}
+		near, far = append(near, newSocket(withProgress(out))), append(far, newSocket(withProgress(in)))
+	}
+	from, to := newStripedConn(near), newStripedConn(far)
+	payload, got := file.Bytes[8:][:3*fileBytes], make([]byte, 3*fileBytes)
+	if _, err := from.Write(payload); err != nil {
+		t.Fatal(err)
+	}
+	copy(payload, randomBytes(len(payload)))
+	if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, payload) {
+		t.Errorf("the pieces were copied or damaged: %v", err)
+	}
+	if n := to.Conn.(*progressConn).reading.count(); n != int64(stripeHeader+len(payload)) {
+		t.Errorf("the system has counted %d bytes", n)
 	}
 }

@@ -2,13 +2,8 @@
 
 package direct
 
-import (
-	"errors"
-	"net"
+import "errors"
 
-	"tributary/comm"
-)
+func (*progressConn) sendsFile([]byte) bool { return false }
 
-func sendsFile(net.Conn, *comm.Frame) bool { return false }
-
-func sendFile(net.Conn, *comm.Frame) error { return errors.ErrUnsupported }
+func (*progressConn) sendFile([]byte) error { return errors.ErrUnsupported }

@@ -37,6 +37,7 @@ var viewCases = []struct {
 	{[]Kind{Lookup, Scan, Found, Input, Received}, Attempt{4}, always(AttemptOf), Header{At: 4}},
 	{[]Kind{Pull, Sent, Waiting}, MissedProbe{}, optional(MissedProbeOf), Header{Seq: 1}},
 	{[]Kind{Here}, Abilities{Prefixes: true}, always(AbilitiesOf), Header{Count: 1}},
+	{[]Kind{Address}, Sockets{3}, always(SocketsOf), Header{Count: 3}},
 	{[]Kind{Here}, Abilities{}, always(AbilitiesOf), Header{}},
 	{[]Kind{State}, SameState{Len: 2, Castagnoli: 3, IEEE: 4}, optional(SameStateOf), Header{Count: 2, CRC: 3, Seq: 4}},
 	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},

@@ -1,0 +1,48 @@
+package direct
+
+import (
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// lanRoundTrip is the longest round trip within a local network.
+const lanRoundTrip = 3 * time.Millisecond
+
+// onLAN reports whether socket leads to another machine in the local network. It goes by the shortest round trip that
+// the system has seen, which neither queues nor busy processes prolong.
+func onLAN(socket net.Conn) bool {
+	tcp, ok := socket.(*net.TCPConn)
+	if !ok {
+		return false
+	}
+	own, peer := tcp.LocalAddr().(*net.TCPAddr).IP, tcp.RemoteAddr().(*net.TCPAddr).IP
+	if peer.IsLoopback() || peer.Equal(own) {
+		return false
+	}
+	shortest := time.Duration(tcpInfo(tcp).Min_rtt) * time.Microsecond
+	return shortest > 0 && shortest <= lanRoundTrip
+}
+
+// bytesReceived returns the bytes that have arrived at socket, also if they were not read yet.
+func bytesReceived(socket net.Conn) int64 { return int64(tcpInfo(socket).Bytes_received) }
+
+// bytesDelivered returns the bytes that the peer's system has acknowledged.
+func bytesDelivered(socket net.Conn) int64 { return int64(tcpInfo(socket).Bytes_acked) }
+
+// tcpInfo returns the system's figures for socket, or zeros if it has none.
+func tcpInfo(socket net.Conn) (info unix.TCPInfo) {
+	tcp, ok := socket.(*net.TCPConn)
+	if !ok {
+		return info
+	}
+	if raw, err := tcp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // It fails if the socket is closed.
+			if found, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
+				info = *found
+			}
+		})
+	}
+	return info
+}
