@@ -5,7 +5,6 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/layout"
-	"tributary/optim"
 )
 
 // In a job with bundles, a worker that computes a step of all ranks of a bundle sends their mean in place of their
@@ -77,8 +76,9 @@ func (p *pushes) shrinkScope(c *contribution, to scope) {
 	}
 	c.scope = to
 	if p.plan.Bundle > 1 {
-		c.bytes = nil
-		c.means = nil
+		c.payloads = nil
+		c.tasks = nil
+		c.means = nil // A shard may still read the wider means.
 	}
 }
 
@@ -100,47 +100,14 @@ func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header)
 		return nil
 	}
 	if finite {
-		if mean := p.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
+		if mean := c.payload(i, int(h.Chunk)); mean.bytes != nil {
 			h.Encoding, h.Source = c.scope.encoding(p.plan, int(h.Chunk)), checksum
-			return mean
+			h.CRC = mean.checksum
+			return mean.bytes
 		}
 	}
 	p.shrinkScope(c, singleRank)
 	return c.chunkBytes(p.plan, i, int(h.Chunk))
-}
-
-// meanPayload returns the mean of chunk ci of the i-th role of b, or nil if it is not finite. The carrier keeps it like
-// a compressed payload, until the chunk is applied.
-func (enc *encoder) meanPayload(b bundle, i, ci int) []byte {
-	payload := b.carrier().cachedMean(i, ci)
-	if *payload == nil {
-		*payload = b.encodeMean(enc.plan, b.carrier().scope, enc.sparePayload(), i, ci)
-	}
-	return *payload
-}
-
-// cachedMean returns the place where the carrier c keeps the mean of chunk ci of its i-th role.
-func (c *contribution) cachedMean(i, ci int) *[]byte {
-	if c.bytes == nil {
-		c.bytes = make([][]byte, len(c.roles)*len(c.state))
-	}
-	return &c.bytes[i*len(c.state)+ci]
-}
-
-// packMean encodes mean in its own memory as float32 or bfloat16. It returns nil if a value is not finite in e.
-func packMean(mean []float32, e wire.Encoding) []byte {
-	if e.FirstNonFinite(mean) >= 0 {
-		return nil
-	}
-	if e == wire.F32 {
-		return wire.Bytes32(mean)
-	}
-	payload, span := wire.Bytes32(mean)[:0], []byte(nil)
-	for values := range slices.Chunk(mean, optim.SpanLen) {
-		span = e.Append(span[:0], values, nil)
-		payload = append(payload, span...) // It overwrites only values that were read.
-	}
-	return payload
 }
 
 // resendMean schedules chunk ci of the mean of c's bundle to be sent again, after the reply to probe seq has reported

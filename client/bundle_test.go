@@ -77,16 +77,3 @@ func TestBundleResendsItsMean(t *testing.T) {
 		x.wantPushes(1, 1, 0)
 	}
 }
-
-func TestMeanIsRoundedInPlace(t *testing.T) {
-	mean := make([]float32, 10_001)
-	for i := range mean {
-		mean[i] = float32(math.Sin(float64(i)))
-	}
-	if want := wire.BF16.Append(nil, mean, nil); !slices.Equal(packMean(mean, wire.BF16), want) {
-		t.Error("the payload differs from that of the encoding")
-	}
-	if packMean([]float32{math.MaxFloat32}, wire.BF16) != nil {
-		t.Error("a mean that overflows has a payload")
-	}
-}

@@ -27,7 +27,7 @@ func (s *Session) Debug() string {
 func (s *Session) Encoded(rank int, step uint64, chunk int) []byte {
 	for _, c := range s.pushes.flight {
 		if c.Rank == rank && c.first == step && !c.Null && s.plan.RankEncoding() != wire.F32 && c.state[chunk] != done {
-			return s.encoder.encoded(c, 0, chunk)
+			return s.encoder.encoded(c, 0, chunk).bytes
 		}
 	}
 	return nil

@@ -47,7 +47,7 @@ func TestFailoverRepeatsPulls(t *testing.T) {
 func TestFailoverRepeatsPushes(t *testing.T) {
 	x := withBackups(t, nil)
 	dropped := 0
-	x.s.pushes.buffers.alloc, x.s.pushes.buffers.drop = func() Buffer { return Buffer{Data: make([]float32, x.plan.Layout.P)} }, func(Buffer) { dropped++ }
+	x.s.pushes.buffers.alloc, x.s.pushes.buffers.drop = func(n int) Buffer { return Buffer{Data: make([]float32, n)} }, func(Buffer) { dropped++ }
 	x.give(0, all()...)
 	x.take()
 	first := x.s.Buffer(0, optim.Grad).Data

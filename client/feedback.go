@@ -79,9 +79,9 @@ func (enc *encoder) encodeWithFeedback(c *contribution) {
 			r := enc.plan.Layout.Chunk(ci)
 			p := f.e[r.Lo:r.Hi]
 			vec.Add(p, p, c.Grad[r.Lo:r.Hi])
-			enc.encoded(c, 0, ci)
+			payload := enc.encoded(c, 0, ci)
 			back = slices.Grow(back[:0], r.Len())[:r.Len()]
-			protocol.DecodePush(back, enc.plan.Layout, ci, enc.plan.Push, c.bytes[ci], 0)
+			protocol.DecodePush(back, enc.plan.Layout, ci, enc.plan.Push, payload.bytes, 0)
 			vec.Sub(p, p, back)
 		}
 		restore()

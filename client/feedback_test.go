@@ -53,7 +53,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 			for ci := range l.Chunks() {
 				part := l.Chunk(ci)
 				x := make([]float32, part.Len())
-				protocol.DecodePush(x, l, ci, e, s.encoder.encoded(c, 0, ci), 0)
+				protocol.DecodePush(x, l, ci, e, s.encoder.encoded(c, 0, ci).bytes, 0)
 				for i, v := range x {
 					arrived[part.Lo+i] += float64(v)
 				}

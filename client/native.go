@@ -22,13 +22,14 @@ func (p *pushes) narrows(c *contribution, k, ci int) bool {
 // stay float32 if bfloat16 would change one.
 func (p *pushes) narrowPayload(c *contribution, i int, h *wire.Header) []byte {
 	ci := int(h.Chunk)
-	payload := p.encoder.meanPayload(bundle{c}, i, ci)
-	if payload == nil {
+	payload := c.payload(i, ci)
+	if payload.bytes == nil {
+		h.CRC = c.found(i, ci).checksum
 		return c.chunkBytes(p.plan, i, ci)
 	}
-	h.Encoding = wire.BF16
+	h.Encoding, h.CRC = wire.BF16, payload.checksum
 	h.Source, _ = c.screen(p.plan, i, ci)
-	return payload
+	return payload.bytes
 }
 
 // narrow encodes x as bfloat16 in the memory of spare. It returns nil if that would change a bit.

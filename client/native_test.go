@@ -160,12 +160,12 @@ func TestCarrierForgetsTheMeanOfADividedBundle(t *testing.T) {
 	for _, finished := range []bool{false, true} {
 		r := newNativeRig(t, "00001111", false, func(s *job.Spec) { s.Bundle, s.BundleParts, s.Encoding.Pull = 4, 2, job.F32 })
 		s := r.sessions[1]
-		var tasks []*meanTask
-		s.pushes.offloadMeans(func(task *meanTask) { tasks = append(tasks, task) })
+		var tasks []*chunkTask
+		s.pushes.offloadTasks(func(task *chunkTask) { tasks = append(tasks, task) })
 		finish := func() {
 			for _, task := range slices.Backward(tasks) {
 				task.run()
-				s.pushes.finishMean(task)
+				s.pushes.finishTask(task)
 			}
 			tasks = nil
 		}

@@ -39,10 +39,7 @@ func Share(w *Worker, o ShareOptions) (*Shared, error) {
 		return nil, fmt.Errorf("a worker for %d processes: want 1 or more", o.Processes)
 	}
 	g := &Shared{w: w, state: newSharing(w.ses, o)}
-	return g, w.call(context.Background(), func() {
-		w.shared = g
-		w.offloadMeans()
-	})
+	return g, w.call(context.Background(), func() { w.shared = g })
 }
 
 // proceed lets the session and the waiting seats use what a seat has given up.

@@ -18,10 +18,10 @@ type machine struct {
 	f         *fleet
 	node      *node
 	sharing   *sharing
-	processes []*process  // by index; nil while one is away
-	hung      []*process  // evicted, but alive
-	means     []*meanTask // started and not finished
-	buffers   int         // allocated and not dropped
+	processes []*process   // by index; nil while one is away
+	hung      []*process   // evicted, but alive
+	means     []*chunkTask // started and not finished
+	buffers   int          // allocated and not dropped
 }
 
 // process is the application at one seat.
@@ -40,7 +40,8 @@ func newMachine(f *fleet, w *node, processes int) *machine {
 	m := &machine{f: f, node: w, sharing: newSharing(w.ses, ShareOptions{Processes: processes}), processes: make([]*process, processes)}
 	w.ses.cfg.Buffer = func(n int) Buffer { m.buffers++; return Buffer{Data: make([]float32, n)} }
 	w.ses.cfg.Drop = func(Buffer) { m.buffers-- }
-	w.ses.pushes.offloadMeans(func(t *meanTask) { m.means = append(m.means, t) })
+	w.ses.pushes.offloadTasks(func(t *chunkTask) { m.means = append(m.means, t) })
+	w.ses.cfg.Reaches = func(shard int) (connected, local bool) { return true, shard%2 == 0 }
 	w.compute = m.act
 	return m
 }
@@ -53,7 +54,7 @@ func (m *machine) act() {
 	for len(m.means) > 0 && m.f.chance(0.9) {
 		i := m.f.pick(len(m.means))
 		m.means[i].run()
-		m.node.ses.pushes.finishMean(m.means[i])
+		m.node.ses.pushes.finishTask(m.means[i])
 		m.means = slices.Delete(m.means, i, i+1)
 		m.f.sent(m.node, m.node.ses.Advance(m.f.now))
 	}
