@@ -21,16 +21,16 @@ type patientReader struct {
 
 // readerOf returns the reader from which a link on nc fills its buffer of maxLine bytes. A longer read must ask only
 // for bytes that the peer has announced.
-func readerOf(nc net.Conn) io.Reader {
+func readerOf(nc net.Conn) socketReader {
 	if tcp, ok := nc.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
 			return &patientReader{raw: raw, mark: 1}
 		}
 	}
-	return nc
+	return eagerReader{nc}
 }
 
-func (r *patientReader) Read(b []byte) (n int, err error) {
+func (r *patientReader) readSome(b []byte, sure int) (n int, err error) {
 	waitErr := r.raw.Read(func(socket uintptr) bool {
 		for err = unix.EINTR; err == unix.EINTR; {
 			n, err = unix.Read(int(socket), b)
@@ -38,7 +38,7 @@ func (r *patientReader) Read(b []byte) (n int, err error) {
 		if err != unix.EAGAIN {
 			return true
 		}
-		r.await(int(socket), len(b))
+		r.await(int(socket), sure)
 		return false
 	})
 	switch {

@@ -30,7 +30,8 @@ func loopback(t *testing.T) (out, in net.Conn) {
 // A reader that has waited for a long payload is woken by the first byte of the next line.
 func TestPatientReader(t *testing.T) {
 	out, in := loopback(t)
-	r, deadline := readerOf(in).(*patientReader), time.Now().Add(time.Minute)
+	c := withProgress(in).(*progressConn)
+	r, deadline := c.from.(*patientReader), time.Now().Add(time.Minute)
 	if err := in.SetReadDeadline(deadline); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +44,7 @@ func TestPatientReader(t *testing.T) {
 	}
 	for _, n := range []int{2 * maxLine, 1} {
 		read := make(chan error, 1)
-		go func() { _, err := io.ReadFull(r, make([]byte, n)); read <- err }()
+		go func() { _, err := io.ReadFull(c, make([]byte, n)); read <- err }()
 		for ; patient() != (n > maxLine); runtime.Gosched() {
 			if time.Now().After(deadline) {
 				t.Fatalf("a read of %d bytes leaves the wrong mark", n)
@@ -57,7 +58,7 @@ func TestPatientReader(t *testing.T) {
 		}
 	}
 	out.Close()
-	if _, err := r.Read(make([]byte, 1)); err != io.EOF {
+	if _, err := c.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("after the peer has closed the connection: %v", err)
 	}
 }

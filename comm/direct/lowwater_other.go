@@ -2,9 +2,6 @@
 
 package direct
 
-import (
-	"io"
-	"net"
-)
+import "net"
 
-func readerOf(nc net.Conn) io.Reader { return nc }
+func readerOf(nc net.Conn) socketReader { return eagerReader{nc} }

@@ -1,7 +1,6 @@
 package direct
 
 import (
-	"bytes"
 	"io"
 	"net"
 	"strings"
@@ -51,6 +50,6 @@ func (c *progressConn) peek() (byte, error) {
 	if _, err := io.ReadFull(c, next); err != nil {
 		return 0, err
 	}
-	c.from = io.MultiReader(bytes.NewReader(next), c.from)
+	c.peeked = next
 	return next[0], nil
 }

@@ -3,7 +3,6 @@ package direct
 import (
 	"cmp"
 	"errors"
-	"io"
 	"math"
 	"net"
 	"os"
@@ -19,9 +18,21 @@ import (
 // time on a slow link, and a dead peer is still noticed one timeout after its last byte.
 type progressConn struct {
 	net.Conn
-	from             io.Reader // see [readerOf] for the lengths that a read may have
+	from             socketReader
+	peeked           []byte // was received, and is read first
 	reading, writing deadline
 }
+
+// socketReader reads from a socket.
+type socketReader interface {
+	// readSome is like Read. If nothing has arrived, it may wait for the given number of bytes, which are sure to come.
+	readSome(b []byte, sure int) (int, error)
+}
+
+// eagerReader returns bytes as soon as they arrive.
+type eagerReader struct{ net.Conn }
+
+func (r eagerReader) readSome(b []byte, _ int) (int, error) { return r.Read(b) }
 
 // withProgress wraps nc in a progressConn, unless it is a Unix socket, whose speed does not depend on a network. The
 // deadlines are fixed until [renewOnProgress] is called.
@@ -30,8 +41,8 @@ func withProgress(nc net.Conn) net.Conn {
 		return nc
 	}
 	c := &progressConn{Conn: nc, from: readerOf(nc)}
-	c.reading = deadline{nc.SetReadDeadline, new(allowance)}
-	c.writing = deadline{nc.SetWriteDeadline, new(allowance)}
+	c.reading = deadline{apply: nc.SetReadDeadline, allowance: new(allowance)}
+	c.writing = deadline{apply: nc.SetWriteDeadline, allowance: new(allowance)}
 	return c
 }
 
@@ -67,9 +78,16 @@ func (c *progressConn) SetDeadline(t time.Time) error {
 func (c *progressConn) SetReadDeadline(t time.Time) error  { return c.reading.set(t) }
 func (c *progressConn) SetWriteDeadline(t time.Time) error { return c.writing.set(t) }
 
-func (c *progressConn) Read(b []byte) (int, error) {
+// Read reads into b; see [readerOf] for the lengths that b may have.
+func (c *progressConn) Read(b []byte) (int, error) { return c.readSome(b, len(b)) }
+
+func (c *progressConn) readSome(b []byte, sure int) (int, error) {
+	if n := copy(b, c.peeked); n > 0 {
+		c.peeked = c.peeked[n:]
+		return n, nil
+	}
 	for {
-		n, err := c.from.Read(b)
+		n, err := c.from.readSome(b, sure)
 		if !c.reading.resumes(int64(n), err) {
 			return n, err
 		}
@@ -120,6 +138,7 @@ const checksPerTimeout = 12
 // deadline is the deadline of one direction of a progressConn.
 type deadline struct {
 	apply func(time.Time) error // sets the socket's deadline
+	check time.Time             // what apply was last called with; guarded by mu
 	*allowance
 }
 
@@ -147,11 +166,20 @@ func (d *deadline) set(t time.Time) error {
 	defer d.mu.Unlock()
 	d.at = t
 	if t.IsZero() {
-		return d.apply(t)
+		return d.checkAtLocked(t)
 	}
 	now := time.Now()
 	d.timeout = t.Sub(now)
-	return d.apply(now.Add(wake.Align(d.timeout / checksPerTimeout)))
+	interval := d.timeout / checksPerTimeout
+	if !d.check.IsZero() && d.check.Sub(now) <= min(interval+wake.Grid, d.timeout) {
+		return nil // Every message sets the deadline, and the next check will find the new one.
+	}
+	return d.checkAtLocked(now.Add(wake.Align(interval)))
+}
+
+func (d *deadline) checkAtLocked(t time.Time) error {
+	d.check = t
+	return d.apply(t)
 }
 
 // resumes records that a read or write has moved n bytes and returned err. It reports whether the call was only
@@ -178,5 +206,5 @@ func (d *deadline) resumes(n int64, err error) bool {
 	if left <= 0 || !interrupted {
 		return false
 	}
-	return d.apply(now.Add(min(left, wake.Align(d.timeout/checksPerTimeout)))) == nil
+	return d.checkAtLocked(now.Add(min(left, wake.Align(d.timeout/checksPerTimeout)))) == nil
 }

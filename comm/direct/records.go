@@ -14,6 +14,8 @@ const (
 	recordBytes = recordText + 2<<10
 	// recordBatch is the number of bytes of TLS records in one system call. It fits into the CPU's second-level cache.
 	recordBatch = 256 << 10
+	// recordSlack lets one read also take the overhead of its records, and the line that follows a payload.
+	recordSlack = 1 << 10
 )
 
 // recordBuffers holds the buffers of batches. An idle connection has none, because a server may have thousands.
@@ -36,13 +38,14 @@ func newRecordConn(nc net.Conn) *recordConn { return &recordConn{Conn: nc} }
 
 func (c *recordConn) Read(p []byte) (int, error) {
 	if c.in == nil {
-		// crypto/tls may already hold a part of one record. All other announced bytes are sure to come.
-		sure := min(c.announced-recordBytes, recordBatch)
-		if sure <= maxLine {
+		socket, ok := c.Conn.(*progressConn)
+		if !ok || c.announced <= maxLine {
 			return c.Conn.Read(p[:min(len(p), maxLine)])
 		}
 		in := recordBuffers.Get().(*[recordBatch]byte)
-		n, err := c.Conn.Read(in[:sure])
+		// crypto/tls may already hold a part of one record. All other announced bytes are sure to come.
+		room := in[:min(c.announced+recordSlack, recordBatch)]
+		n, err := socket.readSome(room, min(c.announced-recordBytes, len(room)))
 		if n == 0 {
 			return 0, err
 		}

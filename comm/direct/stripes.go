@@ -7,9 +7,8 @@ import (
 	"io"
 	"math"
 	"net"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // One TCP connection cannot fill a fast link: one core encrypts it, and clouds limit its rate. So a connection may
@@ -72,9 +71,11 @@ func newSocket(nc net.Conn) *socket {
 
 // stripedConn is a stream over several sockets. One goroutine may read while another writes.
 type stripedConn struct {
-	net.Conn // the first socket
-	sockets  []*socket
-	in, out  cutter
+	net.Conn         // the first socket
+	sockets          []*socket
+	in, out          cutter
+	readers, writers *crew
+	dismiss          func() // ends the crews
 }
 
 // newStripedConn joins sockets that no other goroutine uses.
@@ -85,7 +86,11 @@ func newStripedConn(sockets []*socket) *stripedConn {
 	}
 	shareDeadlines(below)
 	start := cutter{sockets: len(sockets)}
-	return &stripedConn{Conn: sockets[0].Conn, sockets: sockets, in: start, out: start}
+	c := &stripedConn{Conn: sockets[0].Conn, sockets: sockets, in: start, out: start}
+	closed := make(chan struct{})
+	c.readers, c.writers = newCrew(closed, c.Close), newCrew(closed, c.Close)
+	c.dismiss = sync.OnceFunc(func() { close(closed) })
+	return c
 }
 
 // firstSocket returns the first socket of nc, which may be nc itself. All others use TLS if and only if it does.
@@ -106,7 +111,10 @@ func closeSockets(sockets []*socket) (err error) {
 	return err
 }
 
-func (c *stripedConn) Close() error { return closeSockets(c.sockets) }
+func (c *stripedConn) Close() error {
+	c.dismiss()
+	return closeSockets(c.sockets)
+}
 
 func (c *stripedConn) SetDeadline(t time.Time) error { return c.setAll(net.Conn.SetDeadline, t) }
 
@@ -123,23 +131,6 @@ func (c *stripedConn) setAll(set func(net.Conn, time.Time) error, t time.Time) (
 		err = cmp.Or(err, set(s.Conn, t))
 	}
 	return err
-}
-
-// inParallel runs transfers on different sockets, and waits for all. One that fails closes the connection, and so ends
-// the others.
-func (c *stripedConn) inParallel(transfers []func() error) error {
-	run := func(transfer func() error) error {
-		err := transfer()
-		if err != nil {
-			c.Close()
-		}
-		return err
-	}
-	var others errgroup.Group
-	for _, transfer := range transfers[1:] {
-		others.Go(func() error { return run(transfer) })
-	}
-	return cmp.Or(run(transfers[0]), others.Wait())
 }
 
 // Read reads at most to the end of a stripe. The pieces of a long read go straight to their places in b.
@@ -165,7 +156,7 @@ func (c *stripedConn) Read(b []byte) (int, error) {
 		c.in.advance(len(part))
 		rest = rest[len(part):]
 	}
-	if err := c.inParallel(reads); err != nil {
+	if err := c.readers.run(reads); err != nil {
 		return 0, err
 	}
 	return len(b), nil
@@ -217,7 +208,7 @@ func (c *stripedConn) writeBuffers(bufs net.Buffers) error {
 		}
 		writes = append(writes, func() error { return writeAll(c.sockets[t.socket].Conn, t.bufs) })
 	}
-	return c.inParallel(writes)
+	return c.writers.run(writes)
 }
 
 // cut makes stripes of bufs, and returns the sockets' turns in order.

@@ -163,6 +163,7 @@ func (r *stripeRig) connect(carry uplink) *stripedConn {
 		}
 	}
 	c := newStripedConn(sockets)
+	r.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Time{})
 	go io.Copy(io.Discard, c)
 	r.show(c, r.who)
