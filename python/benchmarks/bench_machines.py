@@ -39,6 +39,7 @@ class Setting:
     parameters: int = 4 << 20
     computes: bool = False
     bfloat16: bool = False  # DDP then has one process per machine, like an all-reduce that first sums within each.
+    connection_mbit: float = 0  # If set, a trial measures without and then with this limit for each TCP connection.
 
     @property
     def model_bytes(self) -> int:
@@ -80,6 +81,10 @@ EXTERNAL = {"rule": "external", "settings": {"checkpoint": {"every": 100}}}
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 BFLOAT16 = Setting(4, 2, computes=True, bfloat16=True)
 UNTIMED = {"bfloat16": True, "settings": EXTERNAL["settings"]}
+LIMITED = Setting(2, 1, mbit=100, connection_mbit=20)
+ONE_REPLICA = ("--replicas", "1")
+TRUSTED = (*ONE_REPLICA, "--trusted-network")
+NO_CHECKPOINTS = {"settings": EXTERNAL["settings"]}
 ROWS = {
     "bf16:default": Row(BFLOAT16, options=UNTIMED, steps=10),
     "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=10),
@@ -97,14 +102,19 @@ ROWS = {
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
     "external:overlap": Row(COMPUTING, options=EXTERNAL, warmup=3),
     "external:clip": Row(COMPUTING, options={**EXTERNAL, "clip": 1.0}, warmup=3),
+    "limit:tls": Row(LIMITED, options=NO_CHECKPOINTS, flags=ONE_REPLICA),
+    "limit:tls-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=ONE_REPLICA),
+    "limit:trusted": Row(LIMITED, options=NO_CHECKPOINTS, flags=TRUSTED),
+    "limit:trusted-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=TRUSTED),
+    "limit:replicas": Row(dataclasses.replace(LIMITED, machines=3), options=NO_CHECKPOINTS, flags=("--replicas", "2")),
     "away": Row(Setting(4, 4), loses_machine=True),
     # Any 50 rounds include one commit and one checkpoint.
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
     "calm:default": Row(Setting(4, 1), options=ADAMW, steps=60),
     "calm:5m": Row(Setting(4, 1), options={**ADAMW, "settings": spot.SETTINGS["5m"]}, steps=60),
-    "cost:tls": Row(LARGE, options=ADAMW),
-    "cost:trusted": Row(LARGE, options=ADAMW, flags=("--trusted-network",)),
-    "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2),
+    "cost:tls": Row(LARGE, options=ADAMW, flags=ONE_REPLICA),
+    "cost:trusted": Row(LARGE, options=ADAMW, flags=TRUSTED),
+    "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2, flags=ONE_REPLICA),
     "small": Row(Setting(4, 1, mbit=0)),
     "small-16": Row(Setting(4, 1, mbit=0), options={"settings": {"chunks": 16}}),
 }
@@ -117,6 +127,7 @@ class Trial:
     cpu: list[float]  # by machine: the seconds for each gigabyte that it has sent or received
     step_cpu: float  # the seconds for a step on an average machine
     memory: list[int]  # by machine
+    unlimited: float = 0  # the seconds of a step before each connection got its limit
 
 
 class Meter:
@@ -136,6 +147,16 @@ class Meter:
 
     def measure(self, row: Row, scripts: bool = False) -> Trial:
         """Counts the CPU time of Python's processes only with `scripts`."""
+        trial = self._measure_steps(row, scripts)
+        if not row.setting.connection_mbit:
+            return trial
+        self.switch.limit_connections(row.setting.connection_mbit)
+        while select.select([self.pipe], [], [], 0)[0]:  # Steps may have begun meanwhile.
+            self.await_steps(1)
+        limited = self._measure_steps(dataclasses.replace(row, warmup=0), scripts)
+        return dataclasses.replace(limited, unlimited=trial.seconds)
+
+    def _measure_steps(self, row: Row, scripts: bool) -> Trial:
         setting = row.setting
         switch, machines = self.switch, range(len(self.switch.holders))
         steps = row.steps if setting.mbit else 3 * row.steps
@@ -198,7 +219,10 @@ def run_tributary(row: Row) -> Trial:
 def describe_steps(trials: list[Trial]) -> str:
     times = [t.seconds for t in trials]
     busiest = median(t.busiest for t in trials)
-    return f"{median(times):5.2f} s ({min(times):.2f} to {max(times):.2f}), {busiest:.2f} models on the busiest link"
+    text = f"{median(times):5.2f} s ({min(times):.2f} to {max(times):.2f}), {busiest:.2f} models on the busiest link"
+    if unlimited := median(t.unlimited for t in trials):
+        text += f", {median(times) / unlimited:.2f} times the {unlimited:.2f} s without the limit"
+    return text
 
 
 def report_speed(name: str, ours: list[Trial], ddp: list[Trial]) -> None:
@@ -228,6 +252,8 @@ def report_cost(name: str, ours: list[Trial], gloo: list[Trial]) -> None:
 def record(name: str, trial: Trial) -> None:
     testbed.record(f"{name} step", trial.seconds)
     testbed.record(f"{name} busiest", trial.busiest)
+    if trial.unlimited:
+        testbed.record(f"{name} unlimited", trial.unlimited)
 
 
 def run_turns(names: list[str], turns: int, alone: bool) -> None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 from testbed import Testbed, kill_tree, wait_until
@@ -57,6 +59,26 @@ class Switch(Testbed):
             shape = f"root tbf rate {self.mbit}mbit burst 128kb latency 20ms"
             self._shell([], f"tc qdisc add dev port{machine} {shape}")
             self._shell(self.on(machine), "ip link set eth0 gso_max_size 16000", f"tc qdisc add dev eth0 {shape}")
+
+    def limit_connections(self, mbit: float) -> None:
+        """Limits the rate of each open TCP connection, as clouds do. Later connections share one such limit."""
+        leaf = f"htb rate 500kbit ceil {mbit}mbit burst 32k cburst 32k quantum 16000"
+        for machine in range(len(self.holders)):
+            lines = [
+                "qdisc replace dev eth0 root handle 1: htb default 2",
+                f"class add dev eth0 parent 1: classid 1:1 htb rate {self.mbit}mbit burst 64k cburst 64k quantum 16000",
+                f"class add dev eth0 parent 1:1 classid 1:2 {leaf}",
+            ]
+            for number, match in enumerate(self._match_connections(machine), 3):
+                lines.append(f"class add dev eth0 parent 1:1 classid 1:{number} {leaf}")
+                lines.append(f"filter add dev eth0 parent 1: protocol ip prio 1 u32 {match} flowid 1:{number}")
+            subprocess.run([*self.on(machine), "tc", "-batch", "-"], input="\n".join(lines), text=True, check=True)
+
+    def _match_connections(self, machine: int) -> Iterator[str]:
+        """Yields the condition of a filter for each open TCP connection of a machine."""
+        rows = subprocess.check_output([*self.on(machine), "ss", "-Htn", "state", "established"], text=True)
+        for own, host, peer in re.findall(r":(\d+) +\S*?(192\.0\.2\.\d+)]?:(\d+)", rows):
+            yield f"match ip dst {host} match ip sport {own} 0xffff match ip dport {peer} 0xffff"
 
     def _remove_port(self, machine: int) -> None:
         self._shell([], f"if ip link show port{machine} >/dev/null 2>&1; then ip link del port{machine}; fi")
