@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -36,20 +37,41 @@ type upgradedRelease struct {
 	shares bool // Its servers may share an asynchronous job with today's.
 }
 
-// buildRelease builds the server of a released commit, and returns its name for [start].
-func buildRelease(t *testing.T, commit string) string {
+// buildRelease builds the program ps or worker of a released commit, and returns its name for [start].
+func buildRelease(t *testing.T, commit, program string) string {
 	t.Helper()
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		t.Skipf("SKIPPED, NOT TESTED: this checkout lacks commit %s; git fetch --unshallow brings it", commit)
 	}
 	const script = `git -C .. archive "$0" | tar x -C "$1" &&
-		CGO_ENABLED=0 go build -C "$1" -trimpath -ldflags='-s -w' -o "$2" ./cmd/ps`
-	name := "ps-" + commit
-	cmd := exec.Command("sh", "-c", script, commit, t.TempDir(), filepath.Join(binDir, name))
+		CGO_ENABLED=0 go build -C "$1" -trimpath -ldflags='-s -w' -o "$2" "./cmd/$3"`
+	name := program + "-" + commit
+	cmd := exec.Command("sh", "-c", script, commit, t.TempDir(), filepath.Join(binDir, name), program)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building %s: %v\n%s", commit, err, out)
 	}
 	return name
+}
+
+// TestSocketsOfMixedReleases runs a worker and a server of 0.7.0, which know only one socket, beside today's.
+func TestSocketsOfMixedReleases(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	oldServer, oldWorker := buildRelease(t, "745b15da", "ps"), buildRelease(t, "745b15da", "worker")
+	spec := smallJob(t, "model.hidden=[1024, 1024]", "chunk=131072", "workers=2", "ranks=2", "steps=10", "timeouts.worker=1m")
+	r := &rig{t: t, dir: t.TempDir(), port: "0", spec: spec, procs: map[string]*proc{}}
+	r.startBroker()
+	r.procs["old"] = start(t, "old", oldServer, "serve", "--nats", r.url, "--name", "old", "--dir", filepath.Join(r.dir, "old"))
+	r.server("new", "--lease-ttl", "1m")
+	r.submit()
+	old := start(t, "w1", oldWorker, "run", "--nats", r.url, "--name", "w1", "--job", spec.Name, "--direct", "tcp")
+	today := r.worker("w2", "--direct", "tcp")
+	today.says("sockets=8", patience)
+	today.says("sockets=1", patience)
+	if said := old.succeeds(); strings.Count(old.output(), "shared_memory=false") < 2 {
+		t.Errorf("the old worker has not connected to both servers:\n%s", said)
+	}
+	same(t, r.result(r.until("the job ends", (*watch.Status).Ended)), reference(t, spec))
 }
 
 // TestRollingUpgrade replaces three servers one at a time, as a StatefulSet does. Each batch subtracts 1 from every
@@ -58,7 +80,7 @@ func TestRollingUpgrade(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, release := range upgradedReleases {
-		old := buildRelease(t, release.commit)
+		old := buildRelease(t, release.commit, "ps")
 		for name, sets := range map[string][]string{
 			"synchronous":  nil,
 			"asynchronous": {"staleness=-1"},
