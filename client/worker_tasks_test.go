@@ -1,13 +1,12 @@
 package client_test
 
 import (
-	"errors"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"tributary/client"
-	"tributary/comm/wire"
 )
 
 // Chunks of this size are prepared on other goroutines.
@@ -27,7 +26,7 @@ func TestWorkerWithLargeChunks(t *testing.T) {
 					j.check(w.Push(j.ctx, client.Contribution{Rank: rank, Step: work.Step, Version: work.Version, Grad: grad}))
 				}
 			}
-			if _, err := w.Pull(j.ctx); !errors.Is(err, wire.ErrNotFinite) {
+			if _, err := w.Pull(j.ctx); err == nil || !strings.Contains(err.Error(), `rank 1, step 2: grad of tensor "w" is`) {
 				j.Errorf("%s: after a NaN: %v", set, err)
 			}
 		})
