@@ -29,6 +29,8 @@ func (s *Session) Waiting(now time.Duration) string {
 	case s.plan.HasRegisteredClients(), s.lookups.current != nil:
 	case len(s.ranks.served) == 0 && s.plan.Clients > 0:
 		return "waiting for a round that asks a client of this worker"
+	case len(s.ranks.served) == 0 && now < s.ranks.reassignment.until:
+		return "waiting for a rank to serve: the job first completes its current step"
 	case len(s.ranks.served) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
 		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
 	case len(s.ranks.served) == 0 && s.led.Moving && !s.led.AtStop() && s.hasRoomForWorker():

@@ -238,3 +238,18 @@ func FuzzInput(f *testing.F) {
 		p.settle()
 	})
 }
+
+// While the workers compute, the stream carries only the ticks after which the shard reports.
+func TestIdleShardHasFewInputs(t *testing.T) {
+	p := newPair(t, nil)
+	p.wait(time.Second)
+	inputs, transmissions := p.primary.Stats().Inputs, p.primary.send.sent
+	for range 20 {
+		beacon := p.message(wire.Header{Kind: wire.News, Job: "job", Timeline: 1, Seq: p.led.N}, nil)
+		p.do(p.primary, p.primary.Handle(beacon, p.clock(p.primary)))
+		p.wait(250 * time.Millisecond)
+	}
+	if n, sent := p.primary.Stats().Inputs-inputs, p.primary.send.sent-transmissions; n != 10 || sent != 10 {
+		t.Errorf("five seconds take %d inputs and %d messages", n, sent)
+	}
+}

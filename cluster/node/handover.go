@@ -133,16 +133,18 @@ func (d *shardDriver) leaveCopy() {
 	}
 }
 
-// fetchCopy downloads and verifies the copy p, and tells the host the result.
+// verifyCopy checks the checksums of a copy.
+func verifyCopy(bytes []byte) error {
+	return checkpoint.DecodeEach(bytes, func(s snapshot.Section) error {
+		snapshot.Recycle([]snapshot.Section{s})
+		return nil
+	})
+}
+
+// fetchCopy downloads the copy p, and tells the host the result.
 func (d *hostDriver) fetchCopy(ctx context.Context, p ledger.Part, from string) {
 	began := time.Now()
 	bytes, err := d.files.fetchCopy(ctx, p, from)
-	if err == nil {
-		err = checkpoint.DecodeEach(bytes, func(s snapshot.Section) error {
-			snapshot.Recycle([]snapshot.Section{s})
-			return nil
-		})
-	}
 	switch {
 	case err == nil:
 		d.files.copies.fill(p, bytes)

@@ -109,7 +109,7 @@ func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from
 	})
 }
 
-// fetchCopy downloads the copy p of a handover from the memory of the server named from.
+// fetchCopy downloads the copy p of a handover from the memory of the server named from, and verifies it.
 func (t *transfers) fetchCopy(ctx context.Context, p ledger.Part, from string) (bytes []byte, err error) {
 	q := askFor(p)
 	wire.HandedOver{Is: true}.Put(&q)
@@ -123,7 +123,10 @@ func (t *transfers) fetchCopy(ctx context.Context, p ledger.Part, from string) (
 		copy(bytes[at:], piece)
 		return nil
 	})
-	return bytes, err
+	if err != nil {
+		return nil, err
+	}
+	return bytes, verifyCopy(bytes)
 }
 
 func askFor(p ledger.Part) wire.Header {

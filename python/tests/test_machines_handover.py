@@ -60,7 +60,8 @@ class Handover(Machines):
         self.prepare(3, shared=True, steps=100, timeouts={"replace": "3s"})
         self.says(self.unlisted("--replicas", "2"), "list two or more machines")
         self.preempt(self.lose_and_return())
-        alone = self.unlisted()
+        self.hosts = self.hosts[:1]
+        alone = self.launch(0)
         self.completes([alone], ranks=3)
         self.assertNotRegex(alone.output, "replica|backup")
 

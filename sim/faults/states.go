@@ -3,6 +3,7 @@ package faults
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"tributary/client"
 	"tributary/internal/pieces"
@@ -41,8 +42,11 @@ func (p *Plan) withBody(c client.Contribution) client.Contribution {
 func (x *worker) loadedState(rank int, step uint64) (state []byte, ok bool, err error) {
 	head, hasHead := x.heads[rank]
 	if !hasHead {
-		if head, ok, err = x.session.Loaded(rank, step); !ok {
+		if head, ok, err = x.session.Loaded(rank, step); !ok && x.asksFor(statePart{rank, step, false}) {
 			x.sendAll(x.session.LoadState(rank, step, x.clock()))
+		}
+		if ok {
+			delete(x.stateRequests, rank)
 		}
 		if !ok || err != nil || x.w.plan.StateHead == 0 {
 			return head, ok, err
@@ -50,13 +54,43 @@ func (x *worker) loadedState(rank int, step uint64) (state []byte, ok bool, err 
 		x.heads[rank] = head
 	}
 	body, ok, err := x.session.LoadedBody(rank, step)
-	if !ok {
+	if !ok && x.asksFor(statePart{rank, step, true}) {
 		x.sendAll(x.session.LoadStateBody(rank, step, x.clock()))
 	}
 	if !ok || err != nil {
 		return nil, ok, err
 	}
 	return slices.Concat(head, body), true, nil
+}
+
+// statePart names the head or the body of a rank's state before a step.
+type statePart struct {
+	rank int
+	step uint64
+	body bool
+}
+
+// stateRequest is a worker's latest request for a part of one rank's state.
+type stateRequest struct {
+	part     statePart
+	at, wait time.Duration
+}
+
+// asksFor reports whether the worker requests a part of a state now. Like [client.Worker.LoadState], it doubles the wait
+// between its requests, which would otherwise fill the queue of a slow replica.
+func (x *worker) asksFor(part statePart) bool {
+	last := x.stateRequests[part.rank]
+	if last.part != part {
+		last = stateRequest{}
+	}
+	if x.w.now-last.at < last.wait {
+		return false
+	}
+	if x.stateRequests == nil {
+		x.stateRequests = map[int]stateRequest{}
+	}
+	x.stateRequests[part.rank] = stateRequest{part, x.w.now, min(max(2*last.wait, 200*time.Millisecond), 3*time.Second)}
+	return true
 }
 
 // joinStates replaces the pieces of each state in a checkpoint file by one section with its head and its body, as a run

@@ -53,15 +53,16 @@ type worker struct {
 	receiving bool         // In a decentralized job, the worker's nodes await their neighbours' messages.
 	mostHeard int          // the most messages that its nodes have needed from other workers in one round
 
-	busy   bool           // The application is computing, or waiting for the states of its ranks.
-	gaveUp bool           // The training for todo has failed, and is not tried again.
-	todo   client.Work    // the step, parameters and ranks that the application is computing
-	begun  begun          // the job's recovery generation and rank assignment when todo was taken
-	lacks  []int          // the newly assigned ranks whose application state has not arrived yet
-	heads  map[int][]byte // the heads of those states whose bodies are missing
-	beside []float32      // the optimizer state tensor that workers read together with the parameters
-	states map[int][]byte // the application's state of each rank before its next step
-	owed   []rankStep     // the pushes that are not yet known to be applied or lost
+	busy          bool                 // The application is computing, or waiting for the states of its ranks.
+	gaveUp        bool                 // The training for todo has failed, and is not tried again.
+	todo          client.Work          // the step, parameters and ranks that the application is computing
+	begun         begun                // the job's recovery generation and rank assignment when todo was taken
+	lacks         []int                // the newly assigned ranks whose application state has not arrived yet
+	heads         map[int][]byte       // the heads of those states whose bodies are missing
+	stateRequests map[int]stateRequest // by rank
+	beside        []float32            // the optimizer state tensor that workers read together with the parameters
+	states        map[int][]byte       // the application's state of each rank before its next step
+	owed          []rankStep           // the pushes that are not yet known to be applied or lost
 
 	optimizer optimizer                   // in a job whose workers compute the update
 	reading   reading                     // the worker's lookups of rows, in a job with embedding tables
