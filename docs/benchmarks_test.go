@@ -172,7 +172,7 @@ func (m *measurements) losses() string {
 
 func (m *measurements) notices() string {
 	t := newTable(2, "row", "event", "runs", "calm step, s", "lost time, s", "batches begun again")
-	for _, variant := range []string{"notice:default", "notice:replicas"} {
+	for _, variant := range []string{"notice:one-replica", "notice:replicas"} {
 		for _, event := range []string{"power cut", "notice"} {
 			of := func(quantity string) sample { return m.values("notices", variant+" "+event+" "+quantity) }
 			t.add("`"+variant+"`", event, len(of("lost")), of("calm"), of("lost"), of("repeated").median())

@@ -74,9 +74,9 @@ var pieces = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }
 func (t *transfers) give(q *wire.Header) {
 	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
 	defer pieces.Put(buf)
-	readAt := t.job.folder().ReadAt
-	if wire.HandedOverOf(q).Is {
-		readAt = t.copies.readAt
+	readAt := t.copies.readAt
+	if !wire.HandedOverOf(q).Is {
+		readAt = t.job.folder().ReadAt
 	}
 	piece, size, err := readAt(ledger.Part{Cut: ledger.CheckpointID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
 	h := wire.Header{Kind: wire.Piece, Seq: q.Seq}

@@ -115,6 +115,12 @@ ROWS = {
     "cost:tls": Row(LARGE, options=ADAMW, flags=ONE_REPLICA),
     "cost:trusted": Row(LARGE, options=ADAMW, flags=TRUSTED),
     "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2, flags=ONE_REPLICA),
+    # These compare the default replicas with a single one. The baseline of the last row is cost:tls.
+    "single:overlap": Row(COMPUTING, options={**ADAMW, **NO_CHECKPOINTS}, flags=ONE_REPLICA),
+    "single:clip": Row(COMPUTING, options={**ADAMW, **NO_CHECKPOINTS, "clip": 1.0}, flags=ONE_REPLICA),
+    "replicas:overlap": Row(COMPUTING, options={**ADAMW, **NO_CHECKPOINTS}),
+    "replicas:clip": Row(COMPUTING, options={**ADAMW, **NO_CHECKPOINTS, "clip": 1.0}),
+    "replicas:cost": Row(LARGE, options=ADAMW),
     "small": Row(Setting(4, 1, mbit=0)),
     "small-16": Row(Setting(4, 1, mbit=0), options={"settings": {"chunks": 16}}),
 }

@@ -9,11 +9,13 @@ replicas, machines are then lost and return one after another, and it prints the
 from __future__ import annotations
 
 import argparse
+import contextlib
 import datetime
 import json
 import socket
 import subprocess
 import sys
+import threading
 import time
 from typing import NamedTuple
 
@@ -57,6 +59,7 @@ class Trial:
         self.switch = switch
         self.args = args
         self.replicas = replicas
+        self.most_memory = 0  # of a machine that stays
         (switch.folder / "batches").touch()
         self.launchers = [self._launch(machine) for machine in range(MACHINES)]
 
@@ -75,6 +78,11 @@ class Trial:
         """Waits until the given number of further steps has begun."""
         last = max((batch.step for batch in self.batches()), default=-1) + count
         testbed.wait_until(lambda: any(batch.step >= last for batch in self.batches()), f"step {last} begins")
+
+    def watch_memory(self, machines: list[int], stop: threading.Event) -> None:
+        while not stop.wait(1):
+            with contextlib.suppress(OSError):  # A process has just ended.
+                self.most_memory = max(self.most_memory, *map(self.switch.memory, machines))
 
     def events(self) -> list[tuple[float, str]]:
         """Returns the times and texts of the decisions, and of the lost workers and brokers, in all machines' logs."""
@@ -110,7 +118,9 @@ class Trial:
         )
 
     def lose_and_return(self, machine: int) -> None:
-        lost = time.time()
+        lost, back = time.time(), threading.Event()
+        others = [other for other in range(MACHINES) if other != machine]
+        threading.Thread(target=self.watch_memory, args=(others, back), daemon=True).start()
         self.switch.unplug(machine)
         testbed.kill_tree(self.launchers[machine])
         time.sleep(self.args.away)
@@ -123,6 +133,8 @@ class Trial:
         self.await_steps(2)
         name = f"machine-{machine + 1}"
         self.print_history(lost, [(lost, f"{name} loses power"), (returned, f"{name} starts again")])
+        back.set()
+        print(f"a machine that stayed needed up to {self.most_memory / 1e6:.0f} MB of memory, sampled every second")
 
     def computes(self, machine: int, since: float) -> bool:
         return any(batch.time > since and batch.machine == f"m{machine}" for batch in self.batches())

@@ -34,8 +34,11 @@ def machines(*names: str, turns: int, seconds: int) -> Row:
     return Row(f"machines:{names[0]}", command, named([*names, "ddp"], "step", "busiest"), turns, seconds)
 
 
+LOSSES = ["power cut", "notice"]
+
+
 def notices(seconds: int) -> Row:
-    events = [f"notice:{variant} {event}" for variant in ("default", "replicas") for event in ("power cut", "notice")]
+    events = [f"notice:{variant} {event}" for variant in ("one-replica", "replicas") for event in LOSSES]
     command = "python python/benchmarks/bench_machines.py notice --turns 1"
     return Row("notices", command, named(events, "calm", "lost", "repeated"), turns=1, seconds=seconds)
 
