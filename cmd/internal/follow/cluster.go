@@ -245,12 +245,17 @@ func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job
 // StopJob asks the coordinator to stop the job rec, waits until the job has stopped, finished or halted, and returns
 // its status. If ctx is a [Patience], its timeout restarts with each step and as the checkpoint is written.
 func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status, error) {
-	if err := admin.Command(ctx, link.NATS(), rec, "stop", "", nil); err != nil {
+	return StopWith(ctx, rec, func(what string, out any) error { return admin.Command(ctx, link.NATS(), rec, what, "", out) })
+}
+
+// StopWith is like [StopJob], and sends its requests with command, which works as [admin.Command] does.
+func StopWith(ctx context.Context, rec *job.Record, command func(what string, out any) error) (watch.Status, error) {
+	if err := command("stop", nil); err != nil {
 		return watch.Status{}, err
 	}
 	for {
 		var s watch.Status
-		if err := admin.Command(ctx, link.NATS(), rec, "status", "", &s); err != nil || s.Ended() {
+		if err := command("status", &s); err != nil || s.Ended() {
 			return s, err
 		}
 		if p, ok := ctx.(*Patience); ok && s.WaitingFor.Progressing() {
@@ -259,7 +264,7 @@ func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status
 			p.Advance(fmt.Sprintf("waiting for the job to stop: it is at step %d", s.Step))
 		}
 		if s.State != watch.Stopping { // A new coordinator has taken over and missed the request, so repeat it.
-			_ = admin.Command(ctx, link.NATS(), rec, "stop", "", nil) // The next status shows whether it has worked.
+			_ = command("stop", nil) // The next status shows whether it has worked.
 		}
 		select {
 		case <-ctx.Done():

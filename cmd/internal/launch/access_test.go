@@ -26,7 +26,7 @@ func TestAccessOfFolder(t *testing.T) {
 		for i, r := range runs {
 			c := &Cmd{Dir: dir, Host: r.host, Broker: cli.Broker{Cluster: cli.Cluster{Token: r.token}}}
 			l := &launcher{cmd: c, cluster: &runCluster{}, out: &console{stdout: os.Stdout, stderr: os.Stderr}, log: slog.New(slog.DiscardHandler)}
-			err := l.startBroker(here, here, here)
+			_, err := l.startBroker(here, here, here)
 			got := l.cluster.workerFlags
 			if err != nil {
 				got = err.Error()

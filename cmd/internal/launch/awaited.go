@@ -110,7 +110,7 @@ func (w *watcher) whyAbsent(ctx context.Context, j storedJob, worker string, sta
 		}
 	}
 	// Scripts may all leave their loops at one step, and take different times to exit.
-	if status, err := admin.StatusOf(ctx, w.l.cluster.link.NATS(), j.rec); err == nil && waitsOnlyForLost(&status) {
+	if status, err := w.l.cluster.servers.Status(ctx, j.rec); err == nil && waitsOnlyForLost(&status) {
 		return fmt.Errorf("process %d, which has exited before the job's end: to end the job early, call opt.stop()", indexes[0])
 	}
 	return nil

@@ -9,7 +9,9 @@ import (
 
 // This file connects the launcher to the parts of package recovery that runs without a list need too.
 
-func (r *runCluster) forRecovery() recovery.Cluster { return recovery.ClusterAt(r.link, r.auth) }
+func (r *runCluster) forRecovery() recovery.Cluster {
+	return recovery.Cluster{Store: r.auth, Servers: r.servers}
+}
 
 // serverFolder returns the folder of the only server of a run without a list.
 func (c *Cmd) serverFolder() string { return filepath.Join(c.Dir, clusterDir, runServer) }

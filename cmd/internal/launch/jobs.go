@@ -116,22 +116,22 @@ func (l *launcher) resumeJob(ctx context.Context, j storedJob) error {
 	if j.state.Halted && protocol.Full(&j.state) {
 		return nil
 	}
-	nc, ended := l.cluster.link.NATS(), j.state.Stopped || j.state.Halted
+	servers, ended := l.cluster.servers, j.state.Stopped || j.state.Halted
 	if j.state.Timeline == 0 { // The job has not begun training, so it has no checkpoint.
 		if ended {
 			return admin.Restart(ctx, l.cluster.auth, j.rec)
 		}
 		return nil
 	}
-	s, err := admin.StatusOf(ctx, nc, j.rec)
-	for ; err != nil || s.Decisions == 0; s, err = admin.StatusOf(ctx, nc, j.rec) { // until the coordinator has read the store
+	s, err := servers.Status(ctx, j.rec)
+	for ; err != nil || s.Decisions == 0; s, err = servers.Status(ctx, j.rec) { // until the coordinator has read the store
 		if !admin.Sleep(ctx, 10*time.Millisecond) {
 			return errors.Join(err, ctx.Err())
 		}
 	}
 	l.out.say("resuming job %q from its checkpoint at %s %d of %d; --fresh starts over", j.rec.Name, jobflags.StepUnit(j.rec.Spec), s.Checkpoint, s.Steps)
 	if ended { // Only a stopped or halted job needs this command. A job whose server was killed resumes by itself.
-		_, err = admin.ResumeOn(ctx, nc, j.rec, 0, "")
+		err = servers.Resume(ctx, j.rec, "")
 	}
 	return err
 }
@@ -147,8 +147,8 @@ func (l *launcher) stopSynchronousJobs(ctx context.Context) (stopped bool) {
 			continue
 		}
 		var s watch.Status
-		if admin.Command(ctx, l.cluster.link.NATS(), j.rec, "status", "", &s) == nil && s.Live() > 0 {
-			_, err := follow.StopJob(ctx, l.cluster.link, j.rec)
+		if l.cluster.servers.command(ctx, j.rec, "status", &s) == nil && s.Live() > 0 {
+			_, err := stopJob(ctx, l.cluster.servers, j.rec)
 			stopped = stopped || err == nil
 		}
 	}
@@ -201,9 +201,9 @@ func haltedError(name string, s *watch.Status) error {
 
 // endJob stops a job and returns its status. A failed stop is no error if the job has meanwhile ended by itself.
 func (l *launcher) endJob(ctx context.Context, rec *job.Record) (watch.Status, error) {
-	s, err := follow.StopJob(ctx, l.cluster.link, rec)
+	s, err := stopJob(ctx, l.cluster.servers, rec)
 	if err != nil {
-		if now, statusErr := admin.StatusOf(ctx, l.cluster.link.NATS(), rec); statusErr == nil && now.Ended() {
+		if now, statusErr := l.cluster.servers.Status(ctx, rec); statusErr == nil && now.Ended() {
 			return now, nil
 		}
 	}

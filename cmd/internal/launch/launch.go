@@ -155,6 +155,7 @@ func jobNameOf(text string) string {
 }
 
 type launcher struct {
+	system  system
 	cmd     *Cmd
 	out     *console
 	log     *slog.Logger
@@ -172,7 +173,12 @@ type launcher struct {
 }
 
 // Run runs the scripts until all have ended. If Run started the cluster, a signal first stops its jobs at a checkpoint.
-func (c *Cmd) Run(ctx context.Context) (err error) {
+func (c *Cmd) Run(ctx context.Context) error {
+	out := &console{stdout: os.Stdout, stderr: os.Stderr}
+	return c.runOn(ctx, realSystem{out: out}, out)
+}
+
+func (c *Cmd) runOn(ctx context.Context, s system, out *console) (err error) {
 	warning := c.ignoredFlags() // Call this first, because complete gives --dir a default.
 	if err := c.complete(); err != nil {
 		return err
@@ -181,7 +187,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	l := &launcher{cmd: c, out: &console{stdout: os.Stdout, stderr: os.Stderr}, log: slog.New(slog.DiscardHandler)}
+	l := &launcher{system: s, cmd: c, out: out, log: slog.New(slog.DiscardHandler)}
 	if warning != "" {
 		l.out.say("%s", warning)
 	}

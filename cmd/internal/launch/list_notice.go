@@ -71,7 +71,7 @@ func (m *listed) hasOpenStep(ctx context.Context, steps lastSteps) bool {
 		if !mayFinishStep(j) {
 			continue
 		}
-		if s, err := admin.StatusOf(ctx, m.cluster.link.NATS(), j.rec); err != nil || steps.isOpen(s, time.Until(deadline)) {
+		if s, err := m.cluster.servers.Status(ctx, j.rec); err != nil || steps.isOpen(s, time.Until(deadline)) {
 			open = true // After an error, the coordinator may only be changing.
 		}
 	}

@@ -115,7 +115,7 @@ func (l *launcher) stepsMade(ctx context.Context) (sum uint64, err error) {
 		if j.state.Finished || j.state.Halted {
 			continue
 		}
-		s, failure := admin.StatusOf(ctx, l.cluster.link.NATS(), j.rec)
+		s, failure := l.cluster.servers.Status(ctx, j.rec)
 		if failure != nil {
 			return 0, failure
 		}

@@ -14,7 +14,7 @@ func TestSlowPartIsNamed(t *testing.T) {
 		var said strings.Builder
 		var c Cmd
 		c.place.Log = "log.jsonl"
-		m := new(membership).newListed(c, &console{stderr: &said})
+		m := new(membership).newListed(nil, c, &console{stderr: &said})
 		quick := m.sayIfSlow("a quick part")
 		m.sayIfSlow("a slow part")
 		time.Sleep(slowStart - time.Second) // The time is virtual.

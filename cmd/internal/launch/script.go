@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/rundir"
 )
 
@@ -145,7 +144,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 			defer running.Done()
 			p := watcher.processes[i]
 			ends[i] = l.keepTrying(ctx, watcher, p, func() error {
-				err := l.runOnce(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables()))
+				err := l.system.runScript(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables(), p.begin()))
 				return watcher.shares.classify(p, err)
 			})
 			ends[i].led = p.led
@@ -157,7 +156,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 	}
 	go watcher.run(ended)
 	// A scheduler may signal the scripts together with their launcher.
-	stopMarking := context.AfterFunc(ctx, func() { l.markLeaving(watcher.folder) })
+	stopMarking := context.AfterFunc(ctx, func() { markLeaving(l.out, watcher.folder) })
 	go func() {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
 		stopMarking()
@@ -170,9 +169,9 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 }
 
 // markLeaving keeps scripts that react to SIGTERM from finishing their jobs.
-func (l *launcher) markLeaving(folder string) {
+func markLeaving(out *console, folder string) {
 	if err := attach.RunFolder(folder).SetLeaving(); err != nil {
-		l.out.say("warning: a script that stops its training now finishes the job, which more steps then continue: %v", err)
+		out.say("warning: a script that stops its training now finishes the job, which more steps then continue: %v", err)
 	}
 }
 
@@ -249,37 +248,4 @@ const killAfter = 15 * time.Second
 func wasCutShort(err error) bool {
 	exit := new(exec.ExitError)
 	return errors.As(err, &exit) && !exit.Exited() || errors.As(err, new(stepTimeout))
-}
-
-// runOnce runs one copy of the script until it exits, times out or ctx is canceled, then kills what is left of it.
-func (l *launcher) runOnce(ctx context.Context, p *process, command, env []string) error {
-	env = append(env, p.begin()...)
-	group, err := proc.NewProcessGroup()
-	if err != nil {
-		return err
-	}
-	prefix := fmt.Sprintf("[%d] ", p.index)
-	stdout, outErr := l.out.capture(l.out.stdout, prefix)
-	stderr, errErr := l.out.capture(l.out.stderr, prefix)
-	if err = errors.Join(outErr, errErr); err == nil {
-		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = env, stdout.pipe, stderr.pipe
-		group.Add(cmd)
-		cmd.WaitDelay = killAfter
-		cmd.Cancel = func() error {
-			l.markLeaving(p.folder)
-			return group.Terminate()
-		}
-		err = p.run(cmd)
-	}
-	if !p.python && wasCutShort(err) { // It may be a launcher such as torchrun, whose scripts would keep their GPUs.
-		group.KillAll()
-	} else {
-		group.Kill()
-	}
-	stdout.finish()
-	if exception := stderr.finish(); err != nil && exception != "" && !errors.As(err, new(stepTimeout)) {
-		return &scriptError{err, exception}
-	}
-	return err
 }

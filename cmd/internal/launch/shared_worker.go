@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/training"
 )
 
@@ -15,7 +14,7 @@ func (l *launcher) shareWorkers(env []string) (_ []string, stop func(), err erro
 	if machines.Processes < 2 {
 		return env, func() {}, nil
 	}
-	host, err := cli.StartHost(machines, cli.Log{Level: "warn"}.New(), l.out.say)
+	host, err := l.system.startHost(machines)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the socket for this machine's worker: %w; set TMPDIR to a writable folder on a local disk", err)
 	}

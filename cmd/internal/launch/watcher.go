@@ -53,7 +53,7 @@ func (l *launcher) newWatcher() (*watcher, error) {
 		return nil, err
 	}
 	w := &watcher{l: l, folder: folder, began: time.Now(), timeouts: map[stepTimeout]int{}}
-	first, place := strings.Join(l.cluster.link.NATS().Servers(), ", "), l.cmd.place
+	first, place := strings.Join(l.cluster.servers.brokers(), ", "), l.cmd.place
 	w.brokers = func() string { return cmp.Or(place.CurrentBrokers(place.NATS), first) }
 	python := len(l.cmd.Script) == 0 || filepath.Ext(l.cmd.Script[0]) == ".py"
 	if !python && l.cmd.StepTimeout != nil {
@@ -94,7 +94,7 @@ func (w *watcher) run(ctx context.Context) {
 	for admin.Sleep(ctx, wake.Align(watchEvery)) {
 		w.remindOfProcesses()
 		w.shares.look()
-		w.checkBroker(w.l.cluster.link.NATS().IsConnected())
+		w.checkBroker(w.l.cluster.servers.isConnected())
 	}
 }
 
@@ -192,7 +192,7 @@ func (w *watcher) countAllTimeouts(ctx context.Context) {
 		}
 		var status watch.Status
 		if rec, err := admin.Job(ctx, cluster.auth, name); err == nil {
-			status, _ = admin.StatusOf(ctx, cluster.link.NATS(), rec) // The watcher asks again later.
+			status, _ = cluster.servers.Status(ctx, rec) // The watcher asks again later.
 		}
 		counts := map[stepTimeout]int{}
 		for _, seen := range status.StepTimeouts {

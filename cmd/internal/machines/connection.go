@@ -16,8 +16,6 @@ import (
 	"tributary/comm/credentials"
 )
 
-const dialTimeout = 2 * time.Second
-
 // errClosedPort is wrapped by the error of a link if a machine's launcher answers, but another of its ports does not.
 var errClosedPort = errors.New("is closed")
 
@@ -94,8 +92,7 @@ func (c connection) write(conn net.Conn) {
 }
 
 func (p *Peers) dial(host string, port int) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout}
-	return dialer.DialContext(p.life, "tcp", p.machine.address(host, port))
+	return p.network.Dial(p.life, p.machine.address(host, port))
 }
 
 // probe returns an error if one of a host's ports is closed to this machine.

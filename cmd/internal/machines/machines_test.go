@@ -167,7 +167,7 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 		return k
 	}
 	start := func(place int, release string, k *keys.Broker) *Peers {
-		p, err := Listen(Config{Machine: Machine{list, place, list[place], DefaultPort}, Release: release}, State{}, t.Logf)
+		p, err := Listen(TCP{}, Config{Machine: Machine{list, place, list[place], DefaultPort}, Release: release}, State{}, t.Logf)
 		if err != nil {
 			t.Fatal(err)
 		}

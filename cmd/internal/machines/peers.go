@@ -15,6 +15,7 @@ import (
 
 // Peers connects a launcher's [agreement] to the network and the clock.
 type Peers struct {
+	network   Network
 	machine   Machine
 	began     time.Time
 	say       func(string, ...any)
@@ -32,8 +33,8 @@ type Peers struct {
 }
 
 // Listen takes the machine's ports. The exchange begins with [Peers.Connect].
-func Listen(cfg Config, state State, say func(string, ...any)) (*Peers, error) {
-	p := &Peers{machine: cfg.Machine, began: time.Now(), say: say, listeners: make([]net.Listener, LauncherPort+1),
+func Listen(network Network, cfg Config, state State, say func(string, ...any)) (*Peers, error) {
+	p := &Peers{network: network, machine: cfg.Machine, began: time.Now(), say: say, listeners: make([]net.Listener, LauncherPort+1),
 		wake: make(chan struct{}, 1), outboxes: map[*link]chan message{}, changed: make(chan struct{})}
 	state.Started = p.began.UnixNano()
 	p.agreement = newAgreement(cfg, state)
@@ -47,7 +48,7 @@ func Listen(cfg Config, state State, say func(string, ...any)) (*Peers, error) {
 
 // takePorts listens on the machine's first ports.
 func (p *Peers) takePorts(count int) error {
-	listeners, err := p.machine.listen(count)
+	listeners, err := p.machine.listen(p.network, count)
 	for port, l := range listeners {
 		p.listeners[port] = l
 		p.running.Go(func() { p.accept(l, port) })

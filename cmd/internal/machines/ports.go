@@ -54,9 +54,9 @@ func (m Machine) address(host string, port int) string {
 }
 
 // listen binds the machine's first ports. The result is indexed by constants such as [BrokerPort].
-func (m Machine) listen(count int) (listeners []net.Listener, err error) {
+func (m Machine) listen(network Network, count int) (listeners []net.Listener, err error) {
 	for port := range count {
-		l, err := net.Listen("tcp", m.address(m.Listen, port))
+		l, err := network.Listen(m.address(m.Listen, port))
 		if errors.Is(err, syscall.EADDRINUSE) {
 			err = fmt.Errorf("port %d of %s is in use: the command was started twice there, or all machines need another --port",
 				m.Port+port, m.Name())
