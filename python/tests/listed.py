@@ -147,7 +147,7 @@ class Machines(Launch):
 
     def free_ports(self):
         """The first of four free ports of 127.0.0.1, below those that the system assigns."""
-        for port in range(20000, 24000, 4):
+        for port in random.SystemRandom().sample(range(20000, 24000, 4), 1000):  # Other tests search too.
             with contextlib.suppress(OSError):
                 for offset in range(4):
                     socket.create_server(("127.0.0.1", port + offset)).close()

@@ -17,6 +17,7 @@ TERMINATED, INTERRUPTED = 128 + signal.SIGTERM, 128 + signal.SIGINT
 
 
 class Losses(Machines):
+    @long
     def test_first_machine_dies(self):
         self.prepare(3, shared=True, timeouts={"replace": "2s"})
         first, *others = self.launch_all()
@@ -67,6 +68,7 @@ class Losses(Machines):
         late.process.send_signal(signal.SIGINT)
         self.ends([late], INTERRUPTED)
 
+    @long
     def test_the_only_broker_loses_its_disk(self):
         self.prepare(2)
         a, b = self.launch_all()
@@ -90,6 +92,7 @@ class Losses(Machines):
         self.says(launchers[0], "keeps serving")
         self.completes(launchers, ranks=2)
 
+    @long
     def test_scripts_fail_everywhere(self):
         self.prepare(3)
         launchers = [self.launch(i, "-n", str(min(i, 1)), "--max-restarts", "0") for i in range(3)]
@@ -126,6 +129,7 @@ class Signals(Machines):
         self.completes(self.launch_all(), ranks=4)
         self.assertEqual(min(self.pulled()), 17)
 
+    @long
     def test_the_printed_command_stops_the_job(self):
         self.prepare(2)
         a, b = self.launch_all("--notice", "6s")
@@ -138,6 +142,7 @@ class Signals(Machines):
         self.ends([a], 0)
         self.says(a, "stopped at step 13")
 
+    @long
     def test_all_at_once_and_other_lists(self):
         self.prepare(4, shared=True)
         for count, step in (4, 13), (4, 15), (1, 17), (5, 19):
@@ -183,6 +188,7 @@ class StartAndEnd(Machines):
         self.ends([b], 0)
         self.says(b, "has come too late")
 
+    @long
     def test_fresh_needs_every_machine(self):
         self.prepare(3)
         self.completes(self.launch_all(), ranks=3)
@@ -199,6 +205,7 @@ class StartAndEnd(Machines):
         self.says(self.latest[0], "has another run")
         self.completes(self.launch_all("--fresh"), ranks=3)
 
+    @long
     def test_mistakes_write_nothing(self):
         self.prepare(3)
         first = self.launch(0)

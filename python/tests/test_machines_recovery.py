@@ -157,6 +157,7 @@ class Recovery(Machines):
 
         self.restores_backup(lose_all)
 
+    @long
     def test_a_signal_while_waiting_to_resume(self):
         self.prepare(4)
         a, b, c, d = self.launch_all(FLAG)
@@ -433,6 +434,7 @@ class FaultyHardware(Machines):
         for launcher in launchers:
             self.assertEqual(re.findall(r"the hardware of (\S+) may be faulty", launcher.output), [self.hosts[0]])
 
+    @long
     def test_bad_data_halt_the_job(self):
         self.prepare(2, gate=40)
         self.break_gradients("rank == 1 and work.step == 13")

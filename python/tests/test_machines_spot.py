@@ -154,6 +154,7 @@ class Files(Spot):
         self.completes(self.launch_all("--from", "runs/fit/whole/fit.tar"), ranks=6)  # as release 0.5.0 advised
         self.assertEqual(min(self.pulled()), 10)
 
+    @long
     def test_a_local_backup_that_fails_gets_a_warning(self):
         self.prepare(2)
         (self.folder(0) / "whole/fit.tar").mkdir(parents=True)  # No file can take the place of a folder.
