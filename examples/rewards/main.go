@@ -1,5 +1,6 @@
 // Command rewards shows the functions that judge rewards and policies, on a small Markov
-// decision process: STARC, SharpeRatio@k and Pareto regret. It also runs an actor-critic with rare switches there.
+// decision process: STARC, EPIC, SharpeRatio@k and Pareto regret. It also runs an actor-critic with rare switches there,
+// and two learners for adversarial losses.
 package main
 
 import (
@@ -20,6 +21,8 @@ func main() {
 		return mdp.Distance(p.Advantages(uniform, gamma), q.Advantages(uniform, gamma), 2)
 	}
 	fmt.Printf("STARC distance of a shaped reward %.3f, of a biased one %.3f\n", distance(shaped), distance(other))
+	epic := func(q mdp.Process) float64 { return mdp.Distance(p.EPIC(gamma), q.EPIC(gamma), 2) / 2 }
+	fmt.Printf("EPIC distance of a shaped reward %.3f, of a biased one %.3f\n", epic(shaped), epic(other))
 
 	// Nine policies, valued under the true reward and under the biased one.
 	var truth, estimates []float64
@@ -47,5 +50,11 @@ func main() {
 	for _, v := range learners {
 		regret, switches := v.learn(p, episodes)
 		fmt.Printf("Actor-critic, %s: regret per episode in each quarter of %d episodes %.3f, %d switches\n", v.name, episodes, regret, switches)
+	}
+	const adversarialEpisodes = 4000
+	for _, regulariser := range []string{"log barrier", "entropy"} {
+		regret := learnAdversarial(regulariser == "entropy", adversarialEpisodes)
+		fmt.Printf("Adversarial losses, %s: regret per episode in the first quarter of %d episodes %.3f, in the last %.3f\n",
+			regulariser, adversarialEpisodes, regret[0], regret[3])
 	}
 }

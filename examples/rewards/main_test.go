@@ -16,3 +16,12 @@ func TestRegretFallsWithFewSwitches(t *testing.T) {
 		}
 	}
 }
+
+// The uniform policy has a regret of 0.29 per episode.
+func TestAdversarialRegretFalls(t *testing.T) {
+	for _, entropy := range []bool{false, true} {
+		if regret := learnAdversarial(entropy, 4000); !(0 < regret[3] && regret[3] < 0.15) {
+			t.Errorf("entropy %v: regret by quarters %.3f", entropy, regret)
+		}
+	}
+}

@@ -46,12 +46,8 @@ func NewActorCritic(states, actions, horizon int) *ActorCritic {
 // Policy returns the probabilities of the actions in a state, at a step that is counted from 0.
 func (l *ActorCritic) Policy(step, state int) []float64 {
 	values := l.steps[step].critic[state]
-	top, sum := slices.Max(values), 0.0
-	weights := each(len(values), func(a int) float64 { return math.Exp(float64(l.episodes) * l.Rate * (values[a] - top)) })
-	for _, w := range weights {
-		sum += w
-	}
-	return each(len(weights), func(a int) float64 { return weights[a] / sum })
+	top := slices.Max(values)
+	return softmax(each(len(values), func(a int) float64 { return float64(l.episodes) * l.Rate * (values[a] - top) }))
 }
 
 // Observe stores a transition. It may come from the learner's own episode or from offline data.

@@ -53,6 +53,20 @@ func each[T any](n int, f func(int) T) []T {
 	return out
 }
 
+func total(values []float64) (sum float64) {
+	for _, x := range values {
+		sum += x
+	}
+	return sum
+}
+
+// softmax returns the probabilities for logits whose maximum is 0.
+func softmax(logits []float64) []float64 {
+	weights := each(len(logits), func(a int) float64 { return math.Exp(logits[a]) })
+	sum := total(weights)
+	return each(len(weights), func(a int) float64 { return weights[a] / sum })
+}
+
 // Q returns the value of each action in state s, given the state values v and the discount gamma.
 func (p Process) Q(s int, v []float64, gamma float64) []float64 {
 	return each(p.Actions(), func(a int) float64 {
