@@ -48,7 +48,7 @@ func PassPairs(rates []float64, high, gap float64) (pairs []Pair) {
 // Extremes returns the pair of the responses with the highest and the lowest score. It reports whether their
 // Bradley-Terry probabilities of beating each other differ by more than threshold.
 //
-// Liang et al., CVPR 2025.
+// Liang et al., arXiv:2406.04314.
 func Extremes(scores []float64, threshold float64) (Pair, bool) {
 	best, worst := slices.Max(scores), slices.Min(scores)
 	if math.IsNaN(best) {

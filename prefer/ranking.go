@@ -28,3 +28,11 @@ func (v Vote) Ideal(beta float64) (lead float64, ranked bool) {
 	}
 	return lead, Vote{v.Share, lead}.Ranked()
 }
+
+// RankingBound returns the DPO loss that a pair must reach before the trained model ranks it correctly, so a smaller
+// bound means a harder pair (theorem 4.1 of Chen et al.). The deficit is the reference's log-probability of the rejected
+// response minus its log-probability of the chosen one, each summed over the tokens.
+func RankingBound(deficit, beta float64) float64 {
+	x := beta * deficit
+	return max(-x, 0) + math.Log1p(math.Exp(-math.Abs(x)))
+}

@@ -2,6 +2,8 @@ package letters
 
 import (
 	"fmt"
+	"math"
+	"slices"
 
 	"tributary/internal/rng"
 	"tributary/measure"
@@ -76,6 +78,27 @@ func (w *letters) ranking(c chain, ranked func(prefer.Vote) bool) float64 {
 	return right / max(1, all)
 }
 
+// medianBound returns the median [prefer.RankingBound] of the survey's pairs, with the first policy as the reference.
+// Ties are left out, and the result is NaN if all pairs are ties.
+func (w *letters) medianBound(beta float64) float64 {
+	var bounds []float64
+	for pair := range slices.Chunk(w.survey.answers, 2) {
+		chosen, rejected := pair[0], pair[1]
+		share := w.prefers(chosen, rejected)
+		if share < 0.5 {
+			chosen, rejected = rejected, chosen
+		}
+		if share != 0.5 {
+			bounds = append(bounds, prefer.RankingBound(rejected.sum(w.start.logp)-chosen.sum(w.start.logp), beta))
+		}
+	}
+	if len(bounds) == 0 {
+		return math.NaN()
+	}
+	slices.Sort(bounds)
+	return bounds[len(bounds)/2]
+}
+
 // judged is the policy that is evaluated and shown.
 func (w *letters) judged(m *world.Models) *policy {
 	w.meet(m)
@@ -145,6 +168,7 @@ func (w *letters) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 			return w.ranking(c, func(v prefer.Vote) bool { _, ranked := v.Ideal(beta); return ranked })
 		})
 		lines = append(lines, fmt.Sprintf("the idealised ranking accuracy of DPO with beta %.3g is %.1f %%", beta, 100*ideal))
+		lines = append(lines, fmt.Sprintf("the median pair is ranked correctly once its DPO loss is at most %.3g", w.medianBound(beta)))
 	}
 	return lines
 }
