@@ -1,4 +1,4 @@
-"""Aligns a diffusion model by step-aware preference optimisation (Liang et al., CVPR 2025), with a preference model for noisy samples.
+"""Aligns a diffusion model by step-aware preference optimisation (Liang et al., arXiv:2406.04314), with a preference model for noisy samples.
 
     tributary run -n 2 examples/pytorch/diffusion_steps.py --model my_model.py:load --scorer my_model.py:scorer --data pairs.pt --output tuned.pt
 

@@ -23,7 +23,10 @@ import tributary
 
 WIDTH = 64
 # The number of experts and the settings of the loss voice_grpo, for each method.
-METHODS: dict[str, tuple[int, dict]] = {"grpo": (4, {}), "ppo": (3, {"advantage": "reward", "group": 1, "kl_coef": 0, "ent_coef": 0.01})}
+METHODS: dict[str, tuple[int, dict]] = {
+    "grpo": (4, {"variant": "voicegrpo"}),
+    "ppo": (3, {"advantage": "reward", "group": 1, "kl_coef": 0, "ent_coef": 0.01}),
+}
 
 
 class Mixture(nn.Module):
