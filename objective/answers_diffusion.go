@@ -49,7 +49,7 @@ func init() {
 	registerAnswers(Def{
 		Name:  "step_spo",
 		Doc:   "DPO between two outcomes of one denoising step",
-		Paper: "Liang et al., CVPR 2025",
+		Paper: "Liang et al., arXiv:2406.04314",
 		Formula: `With r = mean over coordinates of ((next − ref_mean)² − (next − mean)²)/(2·std²), clipped to ln(1 ± clip),
 
     −ln σ(beta·(r(chosen) − r(rejected)))`,

@@ -51,9 +51,9 @@ func init() {
 		u := a.implicit()
 		return a.logistic(u.Sub(a.marginShares(u).Plus(-1).Scale(ratio)))
 	})
-	registerOdds("orpo", "imitates the chosen answer and raises its odds above the rejected one's", "ln σ(beta·(o(chosen) − o(rejected)))", 0.1,
+	registerOdds("orpo", "Hong, Lee and Thorne, arXiv:2403.07691", "imitates the chosen answer and raises its odds above the rejected one's", "ln σ(beta·(o(chosen) − o(rejected)))", 0.1,
 		func(a answers, odds tape.Value) tape.Value { return a.logistic(a.margin(odds)) })
-	registerOdds("asft", "raises the odds of the chosen answer and lowers the rejected one's, each by itself", "(ln σ(beta·o(chosen)) + ln σ(−beta·o(rejected)))", 1,
+	registerOdds("asft", "Wang et al., arXiv:2409.10571", "raises the odds of the chosen answer and lowers the rejected one's, each by itself", "(ln σ(beta·o(chosen)) + ln σ(−beta·o(rejected)))", 1,
 		func(a answers, odds tape.Value) tape.Value {
 			return a.logistic(a.of("chosen", odds)).Add(a.logistic(a.of("rejected", odds).Neg()))
 		})
@@ -87,12 +87,12 @@ func (a answers) marginShares(u tape.Value) tape.Value {
 }
 
 // registerOdds adds a loss that is imitation plus a term of the log-odds of answers.
-func registerOdds(name, doc, formula string, lambda float64, term func(a answers, odds tape.Value) tape.Value) {
+func registerOdds(name, paper, doc, formula string, lambda float64, term func(a answers, odds tape.Value) tape.Value) {
 	registerAnswers(Def{
 		Name: name, Doc: doc,
-		Paper:   "with beta as in Gorbatovski et al., arXiv:2502.01237",
+		Paper:   paper + ", with beta as in Gorbatovski et al., arXiv:2502.01237",
 		Formula: "With m = logp/len and the log-odds o = m − ln(1 − exp m),\n\n    −nll·m(chosen) − lambda·" + formula,
-		Notes:   []string{"The paper's two stages are sft, then nll 0 and lambda 1 with a tuned beta."},
+		Notes:   []string{"The two stages of Gorbatovski et al. are sft, then nll 0 and lambda 1 with a tuned beta."},
 		Hypers: []optim.Hyper{strength(1), number("lambda", lambda, 0, inf, "weight of the odds"), number("nll", 1, 0, inf, "weight of imitation"),
 			number("floor", 1e-7, 1e-12, 1, "least distance of m from 0")},
 		Columns: withPairs(),

@@ -10,7 +10,7 @@ func init() {
 	Register(Def{
 		Name:  "sy_con",
 		Doc:   "learns representations of one task after the other, keeping those of the tasks before",
-		Paper: "Cha, Cho and Moon, arXiv:2306.05101; csm9493/PNR cassle/losses/pnr.py",
+		Paper: "Cha and Moon, arXiv:2306.05101v1; csm9493/PNR cassle/losses/pnr.py",
 		Formula: `With unit vectors q of an example and k of another view of it, p predicted from q, o of the model before this task, and N those of other examples, of both models,
 
     −ln softmax₀([q·k, q·N]/tau) − ln softmax₀([p·o, p·N]/tau_distill)`,

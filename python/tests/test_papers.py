@@ -30,6 +30,7 @@ SETTINGS = {
     "Jacobian descent by instance": {"aggregate.rule": "upgrad", "ranks": 16},
     "AceCoder": {"objective": "bradley_terry"},
     "APO": {"objective": "dpo", "optimizer.shadow": {"rate": 1, "every": 2, "extrapolate": 0.3, "reference": True}},
+    "FedBuff": {"strategy": "FedBuff"},
     "DP-FedAvg": {"privacy": {"epsilon": 2, "delta": 1e-4, "clip": 1}},
 }
 # These rows need more than settings. The named file trains them.

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,9 +11,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/internal/tier"
 	"tributary/job/plan"
-	"tributary/measure"
 	"tributary/objective"
 	"tributary/worker"
 )
@@ -53,18 +50,13 @@ func TestPapersTakeTables(t *testing.T) {
 
 func trainOnTable(t *testing.T, table, name, kind, arguments string) error {
 	flags, needsFile := jobflags.Flags{Data: table}, strings.Contains(arguments, "=FILE")
-	if first, _, _ := strings.Cut(arguments, " "); first == "FILE" {
-		flags.Set = []string{"federated.clients=4"}
-		if strings.Contains(arguments, "decentralized") {
-			flags.Set = nil
-		}
-	} else if first != "--set" {
-		flags.File, flags.Set = first, []string{"data.alpha=0", "data.beta=0"}
-		if strings.Contains(first, "federated") {
-			flags.Set = append(flags.Set, "data.client=id", "federated.clients=50")
+	if first, _, _ := strings.Cut(arguments, " "); first != "--set" {
+		flags.File = first
+		if first == "examples/federated/digits.yaml" {
+			flags.Set = []string{"federated.partition.kind=iid"}
 		}
 	}
-	flags.Set = append(flags.Set, strings.Fields(map[string]string{"dot": "distill.hidden=[8]", "DiLoCo": "diloco.fragments=2"}[name])...)
+	flags.Set = append(flags.Set, strings.Fields(map[string]string{"DiLoCo": "diloco.fragments=2"}[name])...)
 	for _, m := range setFlag.FindAllStringSubmatch(arguments, -1) {
 		set := m[1] + m[2]
 		rule, isObjective := strings.CutPrefix(set, "objective=")
@@ -110,47 +102,4 @@ func trainOnTable(t *testing.T, table, name, kind, arguments string) error {
 		return cmp.Or(err, errors.New("no evaluation"))
 	}
 	return nil
-}
-
-// These commands need particular settings in order to learn. Without them, they end far below the given value.
-func TestPapersCommandsLearn(t *testing.T) {
-	tier.Long(t)
-	page, err := os.ReadFile("../../../docs/research/papers.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		row, measure string
-		least        float64
-	}{
-		{"SDAT", "accuracy", 0.55}, {"Online VPO", "reward", 3}, {"[`apa`]", "reward", 3}, {"[`t_ppo`]", "return", 0.95},
-		{"Ra-DPO with the entropic risk", "reward", 3}, {"Beta-GD", "accuracy", 0.9}, {"Jacobian descent by instance", "accuracy", 0.9},
-	} {
-		var flags jobflags.Flags
-		row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(c.row) + `.*`).FindString(string(page))
-		for _, m := range setFlag.FindAllStringSubmatch(strings.ReplaceAll(row, "`", " "), -1) {
-			flags.Set = append(flags.Set, m[1]+m[2])
-		}
-		measures, err := trainedMeasures(t.Context(), flags)
-		got, _ := measure.Find(measures, c.measure)
-		if t.Logf("%s: %s %.3f", c.row, c.measure, got); err != nil || row == "" || !(got >= c.least) {
-			t.Errorf("%s ends with the %s %.3f, want at least %v: %v", c.row, c.measure, got, c.least, err)
-		}
-	}
-}
-
-func trainedMeasures(ctx context.Context, flags jobflags.Flags) ([]measure.Value, error) {
-	spec, err := flags.Load()
-	if err != nil {
-		return nil, err
-	}
-	task, err := worker.NewTask(spec)
-	if err != nil {
-		return nil, err
-	}
-	params, err := task.RunLocal(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	return task.Measure(params)
 }

@@ -38,7 +38,8 @@ This table lists every method that comes from a paper. Its links lead to the for
   models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a part could not be checked against the paper's text.
 * **Takes.** *PyTorch* is your own model, through [the optimizer](../pytorch.md), [a loss](../reference/python-losses.md), [a federated client](../federated.md) or
   [a tuned script](../search.md). *Data file* is [your data](../data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
-* **Command.** It runs the method on a built-in problem, from the root of the repository. FILE stands for a model, a log of moves or a job file of yours.
+* **Command.** It runs the method on a built-in problem, from the root of the repository. [Other commands make its FILE](#files). ` + "`make long-papers`" + ` runs
+  all commands, and checks [their results](../../cmd/internal/catalog/testdata/papers.yaml).
 
 | method | kind | paper | command | status | takes |
 | --- | --- | --- | --- | --- | --- |
@@ -47,10 +48,58 @@ This table lists every method that comes from a paper. Its links lead to the for
 
 // paperSection is an element of testdata/papers.yaml, which describes its fields.
 type paperSection struct {
-	Kind, Command, Input                           string
+	Kind, Command, Input, Expect                   string
 	Full                                           []string
 	Simplified, Commands, Settings, Sources, Takes map[string]string
+	Expects, Switches                              map[string]string
+	Files                                          []paperFile
 	Others                                         []paperRow
+}
+
+// paperFile is the file for which FILE stands in some rows, with the commands that make it.
+type paperFile struct {
+	Path           string
+	Rows, Commands []string
+}
+
+func (f paperFile) markdown() string {
+	commands := "the method's own command"
+	if len(f.Commands) > 0 {
+		commands = "`" + strings.Join(f.Commands, "`, then `") + "`"
+	}
+	return fmt.Sprintf("| %s | `%s` | %s |\n", strings.Join(f.Rows, ", "), f.Path, commands)
+}
+
+// file returns the row's file, or the zero value if the row has none.
+func (s *paperSection) file(r paperRow) paperFile {
+	for _, f := range s.Files {
+		if slices.Contains(f.Rows, r.key()) {
+			return f
+		}
+	}
+	return paperFile{}
+}
+
+func (s *paperSection) expectation(r paperRow) string { return cmp.Or(s.Expects[r.key()], s.Expect) }
+
+// checkRunnable returns an error unless the section says how to run and judge exactly these rows.
+func (s *paperSection) checkRunnable(rows []paperRow) error {
+	for _, r := range rows {
+		if r.Absent == "" && !expectation.MatchString(s.expectation(r)) {
+			return fmt.Errorf("%s: %s has no valid expectation", s.Kind, r.key())
+		}
+		if strings.Contains(r.Command, "FILE") != (s.file(r).Path != "") {
+			return fmt.Errorf("%s: %s must be listed in files exactly if its command has FILE", s.Kind, r.key())
+		}
+	}
+	for _, names := range []map[string]string{s.Expects, s.Switches} {
+		for name := range names {
+			if !slices.ContainsFunc(rows, func(r paperRow) bool { return r.key() == name }) {
+				return fmt.Errorf("%s: %s has a check but no row", s.Kind, name)
+			}
+		}
+	}
+	return nil
 }
 
 // paperRow is a row of docs/research/papers.md. It is the full method if Simplified and Absent are empty.
@@ -173,8 +222,8 @@ func (r *paperRow) markdown(kind string) string {
 
 var setFlag = regexp.MustCompile(`--set (?:'([^']*)'|(\S+))`)
 
-// checkCommand returns an error if a command names a missing example, or a job that is invalid. A job that needs a file of
-// the user is not checked.
+// checkCommand returns an error if a command names a missing example, or a job that is invalid. Only TestPapersCommands
+// checks a job that needs a file.
 func checkCommand(command string) error {
 	words := strings.Fields(command)
 	switch {
@@ -216,8 +265,7 @@ func checkCommand(command string) error {
 	return err
 }
 
-// docs/research/papers.md has a row for every registered method, and its commands describe valid jobs.
-func TestPapersPage(t *testing.T) {
+func readSections(t *testing.T) []paperSection {
 	text, err := os.ReadFile("testdata/papers.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -228,14 +276,26 @@ func TestPapersPage(t *testing.T) {
 	if err := decoder.Decode(&sections); err != nil {
 		t.Fatal(err)
 	}
-	titles := readTitles(t)
+	return sections
+}
+
+// docs/research/papers.md has a row for every registered method, and its commands describe valid jobs.
+func TestPapersPage(t *testing.T) {
+	sections, titles := readSections(t), readTitles(t)
 	t.Chdir("../../..")
 	all, page := registries(), papersHead
+	files := "\n## Files\n\n| methods | FILE | made by |\n| --- | --- | --- |\n"
 	var full, simplified, absent int
 	for _, s := range sections {
 		rows, err := s.rows(all[s.Kind])
 		if err != nil {
 			t.Error(err)
+		}
+		if err := s.checkRunnable(rows); err != nil {
+			t.Error(err)
+		}
+		for _, f := range s.Files {
+			files += f.markdown()
 		}
 		delete(all, s.Kind)
 		for _, r := range rows {
@@ -263,7 +323,7 @@ func TestPapersPage(t *testing.T) {
 		t.Errorf("testdata/titles.yaml names rows that do not exist: %q", rows)
 	}
 	page += fmt.Sprintf("\nOf these %d rows, %d are full, %d simplified and %d not built. A paper may have several rows.\n", full+simplified+absent, full, simplified, absent)
-	pagetest.Keep(t, "docs/research/papers.md", page+papersWithoutRows)
+	pagetest.Keep(t, "docs/research/papers.md", page+files+papersWithoutRows)
 }
 
 func TestPapersChecksCanFail(t *testing.T) {
@@ -276,6 +336,16 @@ func TestPapersChecksCanFail(t *testing.T) {
 		"a false PyTorch column": {Full: []string{"a"}, Takes: map[string]string{"a": "PyTorch"}},
 	} {
 		if _, err := s.rows(registry); err == nil {
+			t.Errorf("%s was not noticed", what)
+		}
+	}
+	files := []paperFile{{Path: "model", Rows: []string{"a"}}}
+	for what, s := range map[string]paperSection{
+		"a missing expectation": {Files: files},
+		"a missing file":        {Expect: "loss <= 1"},
+		"a stray switch":        {Expect: "loss <= 1", Files: files, Switches: map[string]string{"b": "--set steps=1"}},
+	} {
+		if s.checkRunnable([]paperRow{{Name: "a", Command: "tributary landscape FILE"}}) == nil {
 			t.Errorf("%s was not noticed", what)
 		}
 	}

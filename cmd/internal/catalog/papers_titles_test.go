@@ -64,12 +64,17 @@ var (
 	findable = regexp.MustCompile(`\b(19|20)\d\d\b|arXiv:\d{4}\.\d{4,5}|\w/\w`)
 )
 
+// key returns the name by which the files in testdata refer to the row.
+func (r paperRow) key() string {
+	if m := linkedName.FindStringSubmatch(r.Name); m != nil {
+		return m[1]
+	}
+	return r.Name
+}
+
 // cite returns a row's titles followed by its source, or an error if it lacks either.
 func (p paperTitles) cite(kind string, r paperRow) (string, error) {
-	key := r.Name
-	if m := linkedName.FindStringSubmatch(key); m != nil {
-		key = m[1]
-	}
+	key := r.key()
 	if p.byRow[kind+"/"+key] != nil {
 		key = kind + "/" + key
 	}

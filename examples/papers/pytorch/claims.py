@@ -36,7 +36,7 @@ CLAIMS = {
     "rl4co_tours": ("toy_routes", [3e-3, 3e-3]),
     "rl4co_deliveries": ("toy_routes", [3e-3, 3e-3]),
 }
-TUNING_SEED, SEEDS = 100, (1, 2, 3)
+TUNING_SEED = 100
 
 
 def tune(claim: Claim, variant: Callable[[float, int], Measures]) -> float:
@@ -51,7 +51,12 @@ def tune(claim: Claim, variant: Callable[[float, int], Measures]) -> float:
     return max(grid, key=grid.__getitem__)
 
 
-def report(name: str, tuning: bool) -> None:
+def summary(values: list[float]) -> str:
+    spread = f" ± {statistics.stdev(values):.3f}" if len(values) > 1 else ""
+    return f"{statistics.mean(values):.3f}{spread}"
+
+
+def report(name: str, tuning: bool, seeds: int) -> None:
     module, tuned = CLAIMS[name]
     print(name, flush=True)
     claim = getattr(importlib.import_module(module), name)()
@@ -59,8 +64,8 @@ def report(name: str, tuning: bool) -> None:
         print(f"  before training: {measure} {x:.3f}", flush=True)
     for (title, variant), best in zip(claim.variants.items(), tuned):
         best = tune(claim, variant) if tuning else best
-        runs = [variant(best, seed) for seed in SEEDS]
-        results = [f"{measure} {statistics.mean(r[measure] for r in runs):.3f} ± {statistics.stdev(r[measure] for r in runs):.3f}" for measure in runs[0]]
+        runs = [variant(best, seed) for seed in range(1, seeds + 1)]
+        results = [f"{measure} {summary([r[measure] for r in runs])}" for measure in runs[0]]
         print(f"  {title}, at {best:g}: {', '.join(results)}", flush=True)
 
 
@@ -69,7 +74,10 @@ if __name__ == "__main__":
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"{', '.join(CLAIMS)} (default: all)")
     parser.add_argument("--tune", action="store_true", help="choose the learning rates again, which takes twice as long")
     parser.add_argument("--dir", help="folder that keeps the pretrained models and their data, with which you can try the scripts yourself")
+    parser.add_argument("--seeds", type=int, default=3, help="number of seeds for each variant (default: %(default)s)")
     args = parser.parse_args()
+    if args.seeds < 1:
+        parser.error("--seeds must be 1 or more")
     if unknown := [name for name in args.names if name not in CLAIMS]:
         parser.error(f"there is no claim {unknown[0]}: want {', '.join(CLAIMS)}")
     torch.set_num_threads(1)
@@ -80,4 +88,4 @@ if __name__ == "__main__":
         os.makedirs(folder, exist_ok=True)
         os.chdir(folder)
         for name in args.names or CLAIMS:
-            report(name, args.tune)
+            report(name, args.tune, args.seeds)

@@ -4,9 +4,18 @@
 # WORLD for the environment of an objective. `settings` are appended to the command, `commands` and `takes` replace
 # the section's values, and `sources` replace the registry's. `others` are methods without an entry of their own. Every row
 # also needs its paper's title in titles.yaml.
+#
+# TestPapersCommands runs every command, which must end with status 0. These fields cover `others` too:
+#
+# * `expect` is the section's expectation, and `expects` replace it. "FIGURE >= NUMBER" or "FIGURE <= NUMBER" bounds a measure
+#   of the run's summary.json, or else the number that this text labels in the output, where … stands for any text.
+#   "status 0, because REASON" expects nothing more.
+# * `switches` are settings that turn a method's switch or later phase off. They must change the model.
+# * `files` say what FILE stands for.
 
 - kind: update rule
   command: tributary up --set optimizer.rule=NAME
+  expect: accuracy >= 0.6
   input: PyTorch, data file
   full: [adadelta, adafactor, adagrad, adahessian, adam, adam_lazy, adamax, adamp, adamw, adamw_paper, ag_nonconvex, amsgrad, c_adamw, c_lion, delayed_nesterov,
     dot, dsgd, exadam, exp_gradient, extragradient, fedadagrad, fedadam, feddyn, fedyogi, ftrl, gravity, lamb, lamb_clip, lion, mime_lite, moe_bias, momo,
@@ -27,20 +36,34 @@
   commands:
     aog: tributary up --set objective=saddle
     cgo: tributary up --set objective=saddle --set optimizer.rule=cgo
-    coto: "tributary up --set model.adapters.rank=4 --set model.adapters.from=FILE --set optimizer.rule=coto"
-    dot: tributary up --set optimizer.rule=dot --set distill.teacher=FILE
+    coto: "tributary up --set model.adapters.rank=4 --set model.adapters.from=FILE --set optimizer.rule=coto --set optimizer.hyper.over=450"
+    dot: tributary up --set optimizer.rule=dot --set distill.teacher=FILE --set 'distill.hidden=[128]'
     exp_gradient: tributary up --set objective=nash --set optimizer.rule=exp_gradient
-    fedadagrad: tributary simulate examples/federated/stragglers.yaml --set strategy=FedAdagrad
-    fedadam: tributary simulate examples/federated/stragglers.yaml --set strategy=FedAdam
-    feddyn: tributary simulate examples/federated/stragglers.yaml --set strategy=FedDyn
-    fedyogi: tributary simulate examples/federated/stragglers.yaml --set strategy=FedYogi
+    fedadagrad: tributary simulate examples/federated/digits.yaml --set strategy=FedAdagrad
+    fedadam: tributary simulate examples/federated/digits.yaml --set strategy=FedAdam
+    feddyn: tributary simulate examples/federated/digits.yaml --set strategy=FedDyn
+    fedyogi: tributary simulate examples/federated/digits.yaml --set strategy=FedYogi
     l2o_pa: go run ./examples/learned -rule l2o_pa FILE
     learned: go run ./examples/learned FILE
-    mime_lite: tributary simulate examples/federated/stragglers.yaml --set strategy=MimeLite
+    mime_lite: tributary simulate examples/federated/digits.yaml --set strategy=MimeLite
     moe_bias: tributary rules moe_bias
     mu_lo: go run ./examples/learned -rule mu_lo -mup FILE
-    scaffold: tributary simulate examples/federated/stragglers.yaml --set strategy=SCAFFOLD
+    scaffold: tributary simulate examples/federated/digits.yaml --set strategy=SCAFFOLD
+  settings:
+    ag_nonconvex: --set optimizer.hyper.lambda=0.0001 --set optimizer.hyper.lr=0.1
+    dsgd: --set optimizer.hyper.lr=10 --set optimizer.hyper.k0=100
+    ftrl: "--set model.kind=softmax --set 'optimizer.schedule={kind: constant, warmup: 0}'"
+    nag4: --set optimizer.hyper.lr=0.3
+    swats: --set optimizer.hyper.switch_rel=0.01
+  files:
+    - {rows: [coto, dot, LoRA], path: first/model.safetensors, commands: [tributary up --dir first]}
+    - {rows: [USEFUL], path: early/model.safetensors, commands: [tributary up --set steps=50 --dir early]}
+    - {rows: [l2o_pa, learned, mu_lo], path: weights.json}
+  switches:
+    delayed_nesterov: --set optimizer.hyper.momentum=0
+    swats: --set optimizer.hyper.switch_eps=0 --set optimizer.hyper.switch_rel=0
   sources:
+    mime_lite: Karimireddy et al., arXiv:2008.03606
     sgd: Robbins and Monro, 1951; as in torch/optim/sgd.py
     spider: Fang et al., NeurIPS 2018, arXiv:1807.01695; Chen et al., ICML 2023, arXiv:2303.02854
   takes:
@@ -50,6 +73,17 @@
     mime_lite: data file
     moe_bias: PyTorch (your loop pushes the experts' loads)
     scaffold: data file
+  expects:
+    aog: residual <= 0.02
+    cgo: residual <= 0.15
+    exp_gradient: exploitability <= 0.03
+    l2o_pa: on new seeds <= 1
+    learned: on new seeds <= 1
+    moe_bias: status 0, because no built-in model has experts, so the command only prints the rule
+    mu_lo: on new seeds <= 1
+    OptEx with parallel gradients: loss after…steps <= 1
+    Optimistic mirror descent, exp-concave: residual <= 0.25
+    Beta-GD: accuracy >= 0.9
   others:
     - {name: Beta-GD, source: "Chen, Zhou, Liang and Lu, ICML 2023, arXiv:2303.02854",
        command: tributary up --set optimizer.rule=normalized_gd --set optimizer.hyper.power=0.667 --set optimizer.hyper.lr=0.1}
@@ -70,6 +104,7 @@
 
 - kind: aggregation
   command: tributary up --set aggregate.rule=NAME
+  expect: accuracy >= 0.6
   input: PyTorch, data file
   full: [a_gem, adaptive_clipping, agnostic, aligned_mtl, arc, bloop, bulyan, cagrad, centered_clipping, config, config_pair, consensus, constant, dualproj,
     fedbuff, fednova, fltrust, gem, geometric_median, graddrop, group_dro, imtl_g, krum, m_config, mda, mean, mean_around_median, median, mgda, min_norm,
@@ -80,13 +115,21 @@
   settings:
     bulyan: --set ranks=7
     config_pair: --set ranks=2
+    fedbuff: --set federated.latency.median=10s --set federated.latency.spread=0.5
     krum: --set ranks=5
     multi_krum: --set ranks=5
   commands:
-    fedbuff: tributary simulate examples/federated/stragglers.yaml --set strategy=FedBuff
-    fednova: tributary simulate examples/federated/stragglers.yaml --set strategy=FedNova
-    qffl: tributary simulate examples/federated/stragglers.yaml --set strategy=QFedAvg
+    fedbuff: tributary simulate examples/federated/digits.yaml --set strategy=FedBuff
+    fednova: tributary simulate examples/federated/digits.yaml --set strategy=FedNova
+    qffl: tributary simulate examples/federated/digits.yaml --set strategy=QFedAvg
+  switches:
+    fedbuff: --set aggregate.hyper.power=0
+    igb: --set aggregate.hyper.base_steps=1000000
   takes: {fednova: data file, qffl: data file}
+  expects:
+    IGBv2: held-out losses <= 0.05
+    ParetoDA: ParetoDA…accuracy on the target >= 0.3
+    Jacobian descent by instance: accuracy >= 0.9
   others:
     - {name: IGBv2, source: "Dai, Fei and Lu, UAI 2023, arXiv:2307.15429", command: tributary run -n 1 examples/pytorch/igb.py, takes: built-in problem}
     - {name: Replay with projection, source: TimmHess/TwoComplementaryPerspectivesCL, command: tributary up --set aggregate.rule=a_gem --set aggregate.hyper.replay=0.5}
@@ -96,24 +139,29 @@
        simplified: "the refinement follows the abstract's Bayes rule, from which the authors' code differs"}
 
 - kind: federated
-  command: tributary simulate examples/federated/stragglers.yaml --set strategy=NAME
+  command: tributary simulate examples/federated/digits.yaml --set strategy=NAME
+  expect: accuracy >= 0.6
   input: PyTorch, data file
   full: [FedAvg, FedAvgM, FedProx, FedAdagrad, FedAdam, FedYogi, SCAFFOLD, FedDyn, FedNova, MimeLite, QFedAvg, Reptile, MAML, FOMAML, FedBuff, FedMedian,
     FedTrimmedAvg]
+  settings:
+    FedBuff: --set federated.latency.median=10s --set federated.latency.spread=0.5
   takes: {SCAFFOLD: data file, FedDyn: data file, FedNova: data file, MimeLite: data file, QFedAvg: data file, MAML: data file, FOMAML: data file,
     FedProx: "PyTorch (your loop adds the term), data file"}
   others:
     - {name: DiLoCo, source: "Douillard et al., arXiv:2311.08105", command: tributary simulate examples/diloco/learners.yaml}
     - {name: "[DP-FedAvg](../privacy.md)", source: "McMahan et al., arXiv:1710.06963",
-       command: "tributary simulate FILE --set 'privacy={epsilon: 2, delta: 1e-4, clip: 1}'"}
-    - {name: SSO, source: "arXiv:2302.02607", command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: data file}
-    - {name: "Decentralised SGD, with annealing", source: "Swenson et al., JMLR 2022", command: tributary simulate FILE --set decentralized.rule=dsgd_annealed,
+       command: "tributary simulate examples/federated/digits.yaml --set federated.partition.kind=iid --set federated.clients=300
+        --set federated.local.lr=1 --set 'privacy={epsilon: 2, delta: 1e-4, clip: 1}'"}
+    - {name: SSO, source: "arXiv:2302.02607", command: tributary simulate examples/federated/digits.yaml --set federated.local.surrogate=10, takes: data file}
+    - {name: "Decentralised SGD, with annealing", source: "Swenson et al., JMLR 2022", command: tributary simulate examples/federated/nodes.yaml --set decentralized.rule=dsgd_annealed,
        takes: data file}
     - {name: "D-PSGD, adapt-then-combine, gradient tracking", source: "arXiv:1705.09056; Sayed, arXiv:1205.4220; Nedić et al., arXiv:1607.03218",
-       command: tributary simulate FILE --set decentralized.rule=gradient_tracking, takes: data file}
+       command: tributary simulate examples/federated/nodes.yaml --set decentralized.rule=gradient_tracking, takes: data file}
 
 - kind: loss
   command: tributary up --set objective=NAME
+  expect: accuracy >= 0.6
   full: [acls, active_passive, aldr, aqc, cdan, colide, comp_sum, cosmo, dann, ensloss, gmadl, ldr, legendretron, madl, mbls, meco, nce,
     neural_consolidation, neural_ndcg, oko, optimality_margin, rationale_contrastive, saddle, score]
   simplified:
@@ -132,20 +180,30 @@
     madl: tributary rules --objective madl
     meco: go run ./examples/density
     nce: go run ./examples/density
-    rationale_contrastive: python3 examples/papers/pytorch/claims.py rationales
+    rationale_contrastive: python3 examples/papers/pytorch/claims.py rationales --seeds 1
   settings:
     antidote: --set data.name=applicants
-    aqc: --set model.kind=softmax
+    aqc: --set model.kind=softmax --set 'data.only=[5,6,7,8,9]' --set objective.past=FILE --set objective.hyper.lambda=10
+    cdan: --set objective.hyper.reversal_steps=100
     cfg_diffusion: --set data.name=circle
     correctness_aware: --set objective.hyper.copies=true --set model.init=FILE --set optimizer.hyper.weight_decay=0
     ctr_welfare: --set data.name=auctions
     ensloss: --set data.name=reviews
     gmadl: --set data.name=returns
-    neural_consolidation: --set model.kind=softmax
+    neural_consolidation: --set model.kind=softmax --set 'data.only=[5,6,7,8,9]' --set objective.past=FILE
     neural_ndcg: --set data.name=lists
     road: --set data.name=applicants
     road_features: --set data.name=applicants --set model.kind=softmax
     sy_con: --set objective.past=FILE
+  files:
+    - {rows: [correctness_aware], path: first/model.safetensors, commands: [tributary up --dir first]}
+    - {rows: [aqc], path: aqc/model.safetensors, commands: ["tributary up --set objective=aqc --set model.kind=softmax --set 'data.only=[0,1,2,3,4]' --dir aqc"]}
+    - {rows: [neural_consolidation], path: neural/model.safetensors,
+       commands: ["tributary up --set objective=neural_consolidation --set model.kind=softmax --set 'data.only=[0,1,2,3,4]' --dir neural"]}
+    - {rows: [sy_con], path: views/model.safetensors, commands: [tributary up --set objective=sy_con --dir views]}
+  switches:
+    aqc: --set objective.hyper.lambda=0
+    ensloss: --set objective.hyper.period=1000000
   takes:
     antidote: PyTorch, data file
     cdan: PyTorch, data file
@@ -154,6 +212,33 @@
     cosmo: PyTorch, data file
     madl: PyTorch (as a measure; it has no gradient)
     voice_grpo: PyTorch, data file
+  expects:
+    antidote: flip_rate <= 0.05
+    cdan: accuracy >= 0.5
+    colide: test_loss <= 1.1
+    cosmo: test_loss <= 1.1
+    ctr_welfare: welfare >= 0.95
+    dann: accuracy >= 0.4 # on shifted, noisy digits, as for cdan
+    gmadl: mean_return >= 0.002
+    madl: status 0, because this measure has no gradient, so the command only prints its formula
+    meco: meco <= 300
+    nash: exploitability <= 0.03
+    nce: nce <= 300
+    neural_consolidation: accuracy >= 0.45 # It learns the new half of the digits, and forgets the old one.
+    neural_ndcg: ndcg >= 0.95
+    optimality_margin: optimal >= 0.9
+    rationale_contrastive: labels and rationales…plausibility >= 0.75
+    road: group_gap <= 0.22
+    road_features: group_gap <= 0.22
+    saddle: residual <= 0.02
+    VoiceGRPO: held out…accuracy >= 0.6
+    In-context learning: status 0, because a model of this size stays at chance; see docs/research/claims.md
+    Direct acquisition: by risk, clusters of the pool >= 78
+    Antidote data: anti-dro…gap <= 0.1
+    Latency-aware DARTS: small-lambda…accuracy >= 0.6
+    Private experts: 10000 rounds…mean regret <= 300
+    DP-FTRL: DP-FTRL, 2000 rounds <= 0.5
+    User-level private optimisation: 64 examples…deletion sensitivity <= 0.02
   others:
     - {name: SDAT, source: "Rangwani et al., arXiv:2206.08213", takes: "PyTorch, data file",
        command: "tributary up --set objective=cdan --set objective.hyper.reversal_steps=100 --set 'model={kind: mlp, hidden: [32]}' --set ranks=1 --set steps=600
@@ -181,6 +266,7 @@
 
 - kind: reinforcement learning
   command: tributary up --set world=WORLD --set objective=NAME
+  expect: return >= 400
   full: [a2c, cloning, dae, dpo_drift, itakura_saito, mdpo, orchestrated_value, ppo, ppo_token, sample_dropout]
   simplified:
     ailboost: discriminator and policy move in every update, not in turns; the ensemble of policies is missing, so the result is the last policy
@@ -201,6 +287,7 @@
     vagram: one model of one step, not an ensemble inside MBPO
     vc_ppo: built from its description in VAPO
   commands:
+    cloning: tributary up --set world=pendulum --set objective=cloning
     rl4co: tributary run -n 1 examples/pytorch/rl4co.py
     ta_lpg: go run ./examples/search discovery
   settings:
@@ -209,9 +296,42 @@
     mahalo: --set world.stored=FILE
     oppo: --set world.stored=FILE
     t_ppo: --set objective.hyper.whole_answers=true
+  files:
+    - {rows: [ailboost, cloning, mahalo, oppo], path: rollouts.csv,
+       commands: [tributary up --set world=pendulum --dir swing, tributary play swing --sample -n 100 -o rollouts.csv]}
+  switches:
+    vc_ppo: --set objective.hyper.pretrain=1000000
   sources:
     sample_dropout: Lin et al., arXiv:2302.02299
   takes: {cloning: "PyTorch, data file (a log of moves)", mahalo: data file (a log of moves), oppo: data file (a log of moves)}
+  expects:
+    ailboost: return >= -400
+    aro_ddpg: return >= -400
+    cloning: return >= -400
+    d_ppo: return >= 200
+    dae_offpolicy: return >= 4.5
+    itakura_saito: return >= 2.8
+    mahalo: return >= -700
+    mdpo_off: return >= -400
+    meta_gradient: status 0, because with learned critics the policy does not find the best chain; Outer value function does
+    oppo: return >= -400
+    orchestrated_value: return >= 2.8
+    ppo_token: return >= 0.95
+    rl4co: trained…cost <= 2.9
+    robust_bellman: return >= 2.8
+    t_ppo: return >= 0.95
+    ta_lpg: evolved >= 45
+    vagram: return >= -400
+    vc_ppo: return >= 0.95
+    D-PPO: return of the trained policy >= 100
+    CAMRL: episode 30…mean regret <= 0.08
+    Outer value function: outer-value…return >= 1.04
+    EPIC: EPIC distance of a shaped reward <= 0.001
+    STARC: STARC distance of a shaped reward <= 0.001
+    SharpeRatio@k: SharpeRatio@3 of exact estimates >= 5
+    Pareto regret: of UCB <= 0.2
+    Actor-critic with rare switches: status 0, because TestRegretFallsWithFewSwitches bounds the regrets that it prints
+    Log-barrier FTRL for adversarial MDPs: log barrier…in the last <= 0.15
   others:
     - {name: A3C, source: "Mnih et al., arXiv:1602.01783", command: tributary up --set world=cartpole --set objective=a2c --set staleness=-1,
        takes: "PyTorch, built-in problem"}
@@ -229,7 +349,9 @@
     - {name: Actor-critic with rare switches, source: "Tan, Fan and Wei, arXiv:2505.03710", command: go run ./examples/rewards,
        simplified: "for tables, not for general function classes; the size of the bonus, and switching by counts beside it, are our choices"}
     - {name: APG, source: "Hao et al., arXiv:2305.15193", absent: "its formulas could not be read; `model.init` continues a trained policy with PPO"}
-    - {name: Log-barrier FTRL for adversarial MDPs, source: "Dai, Luo, Wei and Zimmert, ICML 2023", absent: its formulas could not be read}
+    - {name: Log-barrier FTRL for adversarial MDPs, source: "Dai, Luo, Wei and Zimmert, ICML 2023, arXiv:2301.12942", command: go run ./examples/rewards,
+       simplified: "algorithms 1 and 2, from the authors' talks; the one without a simulator is missing. Exact expectations in place of simulated episodes, and γ = 1/K,
+         are our reading. The plain estimate, its negative part, and the bonus's second term and factor 1 + 1/H are recalled"}
     - {name: Equilibria of Markov games, source: "Xiong, Liu, Wang and Yang, ICLR 2024", absent: its formulas could not be read}
     - {name: Low-switching policy gradient, source: "Li, Wang, Cheng and Yang, ICML 2023, arXiv:2306.09554",
        absent: "its formulas could not be read; `lpo_drift` is a namesake from another paper"}
@@ -238,6 +360,7 @@
 
 - kind: preferences
   command: tributary up --set world=WORLD --set objective=NAME
+  expect: reward >= 3
   full: [a_star_po, asft, bradley_terry, disco, dmpo, dpo, dr_grpo, f_dpo, grpo, inpo, irpo, modpo, online_nash, orpo, pqm, ra_dpo,
     remax, rpg, rpo, sft, simpo, smpo_diffusion, spo_segment, sppo, step_spo, trpa, wpo]
   simplified:
@@ -259,14 +382,16 @@
     vas: one reward; the row for several rewards is below
     vpo: the default of alpha is recalled
   commands:
-    degree: python3 examples/papers/pytorch/claims.py degree
-    difficulty_prior: python3 examples/papers/pytorch/claims.py difficulty_prior
-    full_step_dpo: python3 examples/papers/pytorch/claims.py full_step_dpo
-    seppo: python3 examples/papers/pytorch/claims.py seppo
-    srpo: python3 examples/papers/pytorch/claims.py srpo
-    step_spo: python3 examples/papers/pytorch/claims.py step_spo
+    degree: python3 examples/papers/pytorch/claims.py degree --seeds 1
+    difficulty_prior: python3 examples/papers/pytorch/claims.py difficulty_prior --seeds 1
+    full_step_dpo: python3 examples/papers/pytorch/claims.py full_step_dpo --seeds 1
+    seppo: python3 examples/papers/pytorch/claims.py seppo --seeds 1
+    srpo: python3 examples/papers/pytorch/claims.py srpo --seeds 1
+    step_spo: python3 examples/papers/pytorch/claims.py step_spo --seeds 1
   settings:
     apa: --set objective.hyper.anchor=ref --set objective.hyper.whiten=true --set optimizer.shadow.rate=1 --set optimizer.shadow.every=50
+    gamma_po: --set world.games=256 --set batch=256
+    smpo_diffusion: --set world.hyper.inversion=true --set optimizer.hyper.lr=0.0001
   sources:
     degree: Li et al., Findings of EMNLP 2024, arXiv:2409.17791
     dmpo: Shi et al., EMNLP 2024, arXiv:2406.14868
@@ -275,12 +400,51 @@
     seppo: Zhang et al., arXiv:2410.05255
     srpo: Choi et al., ICLR 2025, arXiv:2406.01660
     vpo: Cen et al., ICLR 2025, arXiv:2405.19320
+  expects:
+    asft: reward >= 2.5
+    bradley_terry: ranking >= 0.8
+    cgpo: correct >= 0.6
+    degree: DPO with degrees…words on topic >= 1.5
+    difficulty_prior: second stage…accuracy >= 0.65
+    disco: correct >= 0.7
+    dno: gap <= 0.007
+    dr_grpo: correct >= 0.7
+    full_step_dpo: Full-Step-DPO, at…accuracy >= 0.65
+    gcpo: correct >= 0.7
+    grpo: correct >= 0.7
+    inpo: gap <= 0.007
+    irpo: correct >= 0.7
+    modpo: reward >= 2.5
+    online_nash: gap <= 0.007
+    remax: correct >= 0.7
+    rpg: correct >= 0.7
+    seppo: any checkpoint…reward >= -0.344
+    sft: reward >= -1.1 # It only imitates answers of the first policy, whose reward is -1.4.
+    shiq: reward >= 1.5
+    smpo_diffusion: preferred >= 0.6
+    spo_segment: correct >= 0.7
+    sppo: gap <= 0.007
+    srpo: SRPO, at…first answer >= 2.3
+    step_spo: step-aware preference model…reward >= -0.343
+    trpa: correct >= 0.7
+    vas: reward >= 2.5
+    vpo: reward >= 1.2
+    CHARM: reward >= 0.2
+    Rewards-in-Context: cycle_reward >= 0.5
+    IPO-MD: gap <= 0.007
+    EGPO: gap <= 0.007
+    CGPO with several tasks: CGPO, at…passing >= 0.85
+    DiscoPOP's search: status 0, because its proposals are scripted
+    Value augmented sampling with several rewards: marked at 0 3 >= 1.5
+    Reward-model ensembles: reward >= 0.5
+    AceCoder: AceCoder, at…best of 8 >= 0.4
+    AceCoder's reinforcement learning: GRPO on all_pass…correct programs >= 0.7
   others:
-    - {name: CGPO with several tasks, source: "Xu et al., 2024", command: python3 examples/papers/pytorch/claims.py cgpo, takes: your language model,
+    - {name: CGPO with several tasks, source: "Xu et al., 2024", command: python3 examples/papers/pytorch/claims.py cgpo --seeds 1, takes: your language model,
        simplified: "the weighted sum of the tasks' losses is recalled"}
-    - {name: DiscoPOP's search, source: "Lu et al., 2024", command: python3 examples/papers/pytorch/claims.py discopop, takes: your language model,
+    - {name: DiscoPOP's search, source: "Lu et al., 2024", command: python3 examples/papers/pytorch/claims.py discopop --seeds 1, takes: your language model,
        simplified: "proposals are arithmetic formulas, not Python; you supply the model that proposes them, and the command has scripted ones"}
-    - {name: Value augmented sampling with several rewards, source: "Han et al., 2024", command: python3 examples/papers/pytorch/claims.py vas,
+    - {name: Value augmented sampling with several rewards, source: "Han et al., 2024", command: python3 examples/papers/pytorch/claims.py vas --seeds 1,
        takes: your language model}
     - {name: Ra-DPO with the entropic risk, source: "Zhang et al., 2025", takes: "PyTorch, built-in problem", simplified: the risk measure is recalled,
        command: tributary up --set world=letters --set objective=ra_dpo --set objective.hyper.risk=erm}
@@ -288,8 +452,9 @@
        command: tributary up --set world=letters --set objective=vpo --set objective.hyper.sign=1 --set world.hyper.from=policy --set objective.hyper.beta=4
         --set optimizer.shadow.rate=1 --set optimizer.shadow.every=50}
     - {name: IPO, source: "Azar et al., AISTATS 2024",
-       command: tributary up --set world=letters --set objective=dpo --set objective.hyper.link=ipo, takes: "PyTorch, built-in problem"}
-    - {name: Ranking accuracy, source: "Chen et al., NeurIPS 2024", takes: "PyTorch, built-in problem", simplified: the measure of a pair's difficulty is missing,
+       command: tributary up --set world=letters --set objective=dpo --set objective.hyper.link=ipo --set objective.hyper.beta=0.005, takes: "PyTorch, built-in problem"}
+    - {name: Ranking accuracy, source: "Chen et al., NeurIPS 2024", takes: "PyTorch, built-in problem",
+       simplified: "a pair's difficulty follows the authors' draft; that `tributary play` prints its median is our choice",
        command: tributary up --set world=letters --set objective=dpo --set objective.hyper.reference_weight=1.25}
     - {name: RSO, source: "Liu et al., ICLR 2024", command: tributary up --set world=letters --set objective=dpo --set world.hyper.candidates=64
         --set world.hyper.pairing=tournament --set world.games=16 --set batch=16}
@@ -301,29 +466,52 @@
        command: tributary up --set world=letters --set objective=dpo --set objective.hyper.beta=1 --set optimizer.shadow.rate=1
         --set optimizer.shadow.every=100 --set optimizer.shadow.extrapolate=0.3}
     - {name: Reward-model ensembles, source: "Coste et al., ICLR 2024", simplified: "the members are linear, and the command has GRPO where the paper has PPO",
-       command: tributary up --set world=letters --set objective=grpo --set world.hyper.oracle=pairs --set world.hyper.reward_model=wco}
+       command: tributary up --set world=letters --set objective=grpo --set world.hyper.oracle=pairs --set world.hyper.reward_model=wco
+        --set objective.hyper.kl=0.03 --set optimizer.hyper.lr=0.002}
     - {name: CHARM, source: "Zhu et al., 2025", simplified: two rated writers; no command prints the Mismatch Degree,
        command: tributary up --set world=letters --set objective=dpo --set world.hyper.reward_model=charm --set world.hyper.length_bias=0.6}
     - {name: AceCoder, source: "Zeng et al., 2025", simplified: "the requests to the models are ours, and it is measured only on a toy language",
-       command: python3 examples/papers/pytorch/claims.py acecoder, takes: "PyTorch, built-in problem"}
-    - {name: AceCoder's reinforcement learning, source: "Zeng et al., 2025", command: python3 examples/papers/pytorch/claims.py acecoder_grpo,
+       command: python3 examples/papers/pytorch/claims.py acecoder --seeds 1, takes: "PyTorch, built-in problem"}
+    - {name: AceCoder's reinforcement learning, source: "Zeng et al., 2025", command: python3 examples/papers/pytorch/claims.py acecoder_grpo --seeds 1,
        takes: your language model, simplified: "it uses GRPO, where the authors use REINFORCE++"}
     - {name: Rewards-in-Context, source: "Yang et al., ICML 2024", simplified: three grades for each of two rewards,
        command: tributary up --set world=letters --set objective=sft --set world.hyper.oracle=contexts}
 
 - kind: zeroth order
   command: tributary up --set estimate=NAME
+  expect: accuracy >= 0.6
   input: PyTorch, data file
+  settings:
+    coordinates: --set model.kind=softmax --set steps=150 --set optimizer.hyper.lr=0.03 --set estimate.hyper.sparsity=0.8 --set estimate.hyper.interval=1
+  switches:
+    coordinates: --set estimate.hyper.interval=1000000
   takes: {coordinates: data file}
   full: [consensus, directions, ranking]
   simplified:
     coordinates: the reuse of features, which only saves time, is missing
 
 - kind: search
-  command: tributary tune --over optimizer.hyper.lr=1e-4..1 --by NAME
+  command: tributary tune --over optimizer.hyper.lr=1e-4..1 --by NAME --set steps=100
+  expect: test_loss <= 0.3
   input: PyTorch, data file
   full: [config, consensus, grid, improvement, race, random, swarm]
   sources: {race: DOTBielefeld/ACBand}
+  files:
+    - {rows: [Loss landscapes, Curvature and warm-up], path: first/model.safetensors, commands: [tributary up --dir first]}
+  expects:
+    Loss landscapes: status 0, because it measures a model and trains none
+    Curvature and warm-up: status 0, because it measures a model and trains none
+    Perceptron of optimality margins: in the next <= 50
+    TOPO: loss 3.9…, <= 0 # the wrong edges at the least loss
+    A swarm per neuron: guard true…accuracy >= 90
+    CBO-MW: mean reward of…rounds >= 0.6
+    SurCo: SurCo-hybrid >= 0.5
+    Neur2RO: Neur2RO >= 75
+    Dynamic algorithm configuration: scales within a factor of 4, policy <= 0.55
+    B2Opt: b2opt…trained <= 2
+    Symbol: Symbol-E <= 3.5
+    NAP: nap…trained <= 0.1
+    Time-fair knapsack: LA-ECT, trust 1 >= 0.7
   others:
     - {name: Loss landscapes, source: "arXiv:1712.09913", command: tributary landscape FILE, takes: data file}
     - {name: Curvature and warm-up, source: "arXiv:2110.04369", command: tributary curvature FILE, takes: data file}

@@ -199,6 +199,8 @@
 # Preferences
 "Accelerating RL for LLM Reasoning with Optimal Advantage Regression": [a_star_po]
 "Fine-Tuning Language Models with Advantage-Induced Policy Alignment": [apa]
+"ASFT: Aligned Supervised Fine-Tuning through Absolute Likelihood": [asft]
+"ORPO: Monolithic Preference Optimization without Reference Model": [orpo]
 "The Differences Between Direct Alignment Algorithms are a Blur": [asft, orpo]
 "Rank Analysis of Incomplete Block Designs: I. The Method of Paired Comparisons": [bradley_terry]
 "The Perfect Blend: Redefining RLHF with Mixture of Judges": [cgpo, CGPO with several tasks]
