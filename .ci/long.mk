@@ -93,7 +93,7 @@ long-python-package: build python-current ## trainers, process groups, federated
 	$(LONG_PYTHON) $(filter-out $(LAUNCHER_MODULES) $(LOOP_MODULES) $(RESEARCH_MODULES),$(LONG_MODULES))
 
 long-papers: build ## every command of the table of methods; ROWS=swats selects rows by a pattern; needs micromamba
-	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium=1.3.0"
+	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium=1.2.3"
 	PATH="$(CURDIR)/bin:$(dir $(CURRENT_PYTHON)):$$PATH" PYTHONPATH="$(CURDIR)/python" OMP_NUM_THREADS=1 TRIBUTARY_PAPERS=1 \
 		TRIBUTARY_PS="$(CURDIR)/bin/ps" TRIBUTARY_WORKER="$(CURDIR)/bin/worker" \
 		$(LONG_TEST) -count=1 -timeout 3h -run 'TestPapersCommands/($(ROWS))' ./cmd/internal/catalog
