@@ -43,6 +43,12 @@ def notices(seconds: int) -> Row:
     return Row("notices", command, named(events, "calm", "lost", "repeated"), turns=1, seconds=seconds)
 
 
+def returns(seconds: int) -> Row:
+    events = [*LOSSES, *(f"return after the {event}" for event in LOSSES)]
+    command = "python python/benchmarks/bench_machines.py returns --turns 1"
+    return Row("returns", command, named(events, "stood", "exposed", "moves"), turns=3, seconds=seconds)
+
+
 def links(ours: str, baseline: str, seconds: int) -> Row:
     command = f"python python/benchmarks/bench_links.py {ours} {baseline}"
     return Row(f"links:{ours}", command, named([ours, baseline], "step"), turns=2, seconds=seconds)
@@ -67,8 +73,9 @@ def memory(millions: int, seconds: int) -> Row:
 
 
 ROWS = [
-    losses("default", "replicas", "bundle", "torchrun-30s"),
+    losses("default", "one-replica", "bundle", "torchrun-30s"),
     notices(seconds=400),
+    returns(seconds=170),
     machines("bf16:default", "bf16:clip", "bf16:external", turns=2, seconds=240),
     machines("4x4", "4x4+4", turns=2, seconds=140),
     machines("overlap", "clip", turns=2, seconds=190),
