@@ -20,7 +20,7 @@ func checkExternal(q *ruleRequest) error {
 	if q.Updates {
 		return nil
 	}
-	return attach.ErrUsage.Errorf(`the rule %[1]s runs the script's own optimizer: call tributary.Wrap(model, optimizer, rule=%[1]q) with a current Python package`,
+	return attach.ErrUsage.Errorf(`the rule %[1]s runs the script's own optimizer: call tributary.wrap(model, optimizer, rule=%[1]q) with a current Python package`,
 		optim.External)
 }
 
