@@ -204,7 +204,11 @@ func TestBlockedLink(t *testing.T) {
 	g.mu.Lock()
 	pushed := make(chan error, 1)
 	go func() {
-		pushed <- w.Push(t.Context(), client.Contribution{Rank: work.Ranks[0], Step: work.Step, Version: work.Version, Grad: make([]float32, params)})
+		err := w.Push(t.Context(), client.Contribution{Rank: work.Ranks[0], Step: work.Step, Version: work.Version, Grad: make([]float32, params)})
+		if err == nil { // Push may return while other goroutines prepare the chunks.
+			err = w.Flush(t.Context())
+		}
+		pushed <- err
 	}()
 	for range 4 {
 		select {
@@ -221,7 +225,6 @@ func TestBlockedLink(t *testing.T) {
 	}
 	g.mu.Unlock()
 	noError(t, <-pushed)
-	noError(t, w.Flush(t.Context()))
 	noError(t, sub.Unsubscribe())
 	noError(t, w.Close())
 }
