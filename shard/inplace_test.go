@@ -70,3 +70,16 @@ func TestOwedStateKeepsStepOpen(t *testing.T) {
 		t.Error("the step is not complete although the state has arrived")
 	}
 }
+
+// Another server may be copying the file, so it must not be written again.
+func TestStopInPlaceSavesOnce(t *testing.T) {
+	s := newStory(t, sgdJob(t, 1, 4), 1)
+	s.step(0)
+	s.decide(ledger.Decision{Kind: ledger.Stop, Step: 1, InPlace: true})
+	s.tick(time.Second)
+	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
+	s.tick(time.Second)
+	if n := s.saved[ledger.CheckpointID{Timeline: 1, Step: 1}]; n != 1 {
+		t.Errorf("the checkpoint is saved %d times", n)
+	}
+}

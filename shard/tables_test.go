@@ -101,3 +101,15 @@ func TestFullTablesWithholdTheNextVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestFullTablesBroadcastNoFurtherVersion(t *testing.T) {
+	cfg := storyOfFile(t, 1, oneTable).cfg
+	cfg.EmbeddingMemory = 2 * cfg.Tables()[0].RowBytes() * int64(cfg.Layout.Chunks())
+	cfg.Broadcast = true
+	s := newStory(t, cfg, 1)
+	s.stepWithRows(0, s.idsOfChunk(0, 2)...)
+	s.stepWithRows(1, s.idsOfChunk(0, 3)...)
+	if fits, exceeds := s.params[place{0, 1}], s.params[place{0, 2}]; fits == "" || exceeds != "" {
+		t.Errorf("version 1 is published with %d bytes, and version 2 with %d", len(fits), len(exceeds))
+	}
+}

@@ -137,3 +137,35 @@ func TestFurtherWorkerGetsRanksBetweenSteps(t *testing.T) {
 		t.Errorf("before step 9, the ranks are %v", o.c.led.Ranks)
 	}
 }
+
+// A new replica would not tell the coordinator of its predecessor's file.
+func TestHandoverWaitsForReportsOfACheckpoint(t *testing.T) {
+	o := exposed(t, 0)
+	o.c.cfg.CutEvery = 6
+	o.standAtBarrier()
+	o.placed("ps-1 ps-1", "")
+	for k := range 2 {
+		o.fromPrimary(k, wire.Header{Kind: wire.Saved, Step: 6})
+	}
+	o.placed("ps-1 ps-2", "ps-2 ps-1")
+}
+
+func TestBarrierOvertakesAFastJob(t *testing.T) {
+	o := exposed(t, 0)
+	o.fromPrimary(0, wire.Header{Kind: wire.Held, Seq: o.c.stop.hold.n, Step: 7, Lo: 20, Free: 20})
+	if o.pass(250 * time.Millisecond); o.c.stop.hold.step != 21 {
+		t.Errorf("the shards are asked to wait before step %d", o.c.stop.hold.step)
+	}
+}
+
+// A rank's new worker may still need the previous step, which a copy lacks.
+func TestNewRanksPostponeAHandover(t *testing.T) {
+	o := exposed(t, 0)
+	o.join("c", 3)
+	o.pass(250 * time.Millisecond)
+	o.reach(6)
+	o.pass(250 * time.Millisecond)
+	if o.standAtBarrier(); o.c.led.LastHandover.Step != 8 {
+		t.Errorf("the ranks moved in step 6, and the handover is %+v", o.c.led.LastHandover)
+	}
+}
