@@ -106,7 +106,7 @@ ROWS = {
     "limit:tls-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=ONE_REPLICA),
     "limit:trusted": Row(LIMITED, options=NO_CHECKPOINTS, flags=TRUSTED),
     "limit:trusted-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=TRUSTED),
-    "limit:replicas": Row(dataclasses.replace(LIMITED, machines=3), options=NO_CHECKPOINTS, flags=("--replicas", "2")),
+    "limit:replicas": Row(dataclasses.replace(LIMITED, machines=3), options={**ADAMW, **NO_CHECKPOINTS}),
     "away": Row(Setting(4, 4), loses_machine=True),
     # Any 50 rounds include one commit and one checkpoint.
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
