@@ -67,14 +67,17 @@ func (m *measurements) model(row string) string {
 	return fmt.Sprintf("%.2g M parameters at %g Mbit/s", m.setting(row, "parameters")/1e6, m.setting(row, "mbit"))
 }
 
-// busiest returns the highest share of busy processors before any run.
-func (m *measurements) busiest() (share float64) {
-	for _, row := range m.Rows {
+// busyRows returns the sorted rows with a run before which the cores were more than 10 % busy.
+func (m *measurements) busyRows() (names []string) {
+	for name, row := range m.Rows {
 		for _, run := range row.Runs {
-			share = max(share, run.BusyShare)
+			if run.BusyShare > 0.1 {
+				names = append(names, name)
+			}
 		}
 	}
-	return share
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // sample has the values of one measure, in the order of their runs.

@@ -22,7 +22,7 @@ func TestBenchmarkTables(t *testing.T) {
 		"../README.md": {"headline": m.headline()},
 		"benchmarks.md": {
 			"system": m.system(), "steps": m.steps(), "machines": m.machines(), "links": m.links(),
-			"losses": m.losses(), "notices": m.notices(), "memory": m.memory(),
+			"losses": m.losses(), "notices": m.notices(), "returns": m.returns(), "memory": m.memory(),
 		},
 	} {
 		text := measuredPart.ReplaceAllStringFunc(read(t, page), func(old string) string {
@@ -73,7 +73,11 @@ func (m *measurements) system() string {
 	for _, s := range systems {
 		t.add(s.Version, s.Torch, fmt.Sprintf("%s, %d cores, %d GiB", s.Processor, s.Cores, s.MemoryGiB), strings.Join(rows[s], ", "))
 	}
-	return fmt.Sprintf("%s\nBefore each run, the cores were at most %.0f %% busy.\n", t, 100*m.busiest())
+	load := "The cores were idle before each run."
+	if busy := m.busyRows(); busy != nil {
+		load = "Other work kept the cores busy in `" + strings.Join(busy, "`, `") + "`. They were idle before all other runs."
+	}
+	return fmt.Sprintf("%s\n%s\n", t, load)
 }
 
 func (m *measurements) headline() string {
@@ -84,11 +88,12 @@ func (m *measurements) headline() string {
 	add("bfloat16 on 4 machines of 2 processes", "machines:bf16:default", "bf16:default", "ddp", "DDP")
 	add("the same with an optimizer that runs in the workers", "machines:bf16:default", "bf16:external", "ddp", "DDP")
 	add("float32 on 4 machines of one process", "machines:overlap", "overlap", "ddp", "DDP")
-	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with `--replicas 2`; %s", m.setting("losses", "period")/60, m.model("losses")),
-		"DDP without failures", m.keptSpeed("spot:replicas"))
-	t.add("the same with `--replicas 2 --bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
+	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with the defaults; %s", m.setting("losses", "period")/60, m.model("losses")),
+		"DDP without failures", m.keptSpeed("spot:default"))
+	t.add("the same with one replica, the default in bfloat16", "DDP without failures", m.keptSpeed("spot:one-replica"))
+	t.add("the same with two replicas and `--bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
 	add("DiLoCo between two sites", "links:diloco", "diloco", "local-sgd", "local SGD")
-	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s.\n", t, m.keptSpeed(fairTorchrun))
+	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s, and [PCCL](docs/benchmarks.md#against-pccl) 0.87.\n", t, m.keptSpeed(fairTorchrun))
 }
 
 func (m *measurements) steps() string {
@@ -160,9 +165,9 @@ func (m *measurements) losses() string {
 		}
 		t.add("`"+variant+"`", setting, mean("calm step", 2), mean("share", 2), m.keptSpeed(variant), mean("pause", 0), mean("repeated", 0))
 	}
-	add("spot:default", "the defaults of `--machines`, which save about every 30 s")
-	add("spot:replicas", "the same with `replicas: 2`")
-	add("spot:bundle", "the same with `--replicas 2 --bundle 3`, and batches a third as long")
+	add("spot:default", "the defaults of `--machines`, which have two replicas here")
+	add("spot:bundle", "the same with `--bundle 3`, and batches a third as long")
+	add("spot:one-replica", "`--replicas 1`, with a checkpoint about every 30 s")
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
@@ -179,6 +184,16 @@ func (m *measurements) notices() string {
 		}
 	}
 	return fmt.Sprintf("The model has %s, and the notice lasts %g s.\n\n%s", m.model("notices"), m.setting("notices", "notice"), t)
+}
+
+func (m *measurements) returns() string {
+	t := newTable(1, "event", "runs", "the job stands, s", "exposed, s", "moves")
+	for _, event := range []string{"power cut", "return after the power cut", "notice", "return after the notice"} {
+		of := func(quantity string) sample { return m.values("returns", event+" "+quantity) }
+		stood, exposed := of("stood"), of("exposed")
+		t.add(event, len(stood), stood.around(stood.median(), 1), exposed.around(exposed.median(), 0), slices.Max(of("moves")))
+	}
+	return t.String()
 }
 
 func (m *measurements) memory() string {
