@@ -95,4 +95,4 @@ def run(turns: int) -> None:
             for field, value in measured[-1]._asdict().items():
                 testbed.record(f"{event} {field}", value)
             stood, exposed, moves = map(median, zip(*measured))
-            print(f"returns: {event:26} the job stands for {stood:.1f} s, is exposed for {exposed:.0f} s; {moves} moves")
+            print(f"returns: {event:26} stands for {stood:.1f} s, is exposed for {exposed:.0f} s; {moves} moves")
