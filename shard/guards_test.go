@@ -11,6 +11,8 @@ import (
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/optim"
+	"tributary/privacy"
+	"tributary/shard/model"
 )
 
 // The worker computes the gradient again when it regains the rank, and the chunks of the two must not be mixed.
@@ -412,5 +414,28 @@ func TestRowsOfAnotherVersionAreNotRestored(t *testing.T) {
 	restored.tables.closer = later.shards[0].closer
 	if restored.tables.checkVersions() == nil {
 		t.Error("rows of version 0 pass with chunks of version 1")
+	}
+}
+
+func TestNoiseIsOfferedOnceAndOnlyForTheNextRound(t *testing.T) {
+	sh := roundOf(t, 2, func(*Config) {}).shards[0]
+	sh.cfg.Privacy = new(privacy.Plan)
+	sh.outs = nil
+	for _, step := range []uint64{1, 0, 0} {
+		sh.led.Round.Step = step
+		sh.offerNoise()
+	}
+	if len(sh.outs) != 1 || sh.outs[0].H.Step != 0 {
+		t.Errorf("the shard sends %+v, want one offer for step 0", sh.outs)
+	}
+}
+
+func TestStepKeepsTheLossOfADroppedPush(t *testing.T) {
+	sh := newStory(t, sgdJob(t, 1, 2), 1).shards[0]
+	sc := new(model.Step)
+	sc.Agg.Begin(sh.cfg.Agg.Spec(), 0, 1, []aggregate.Meta{{Examples: 1, Loss: 3}}, nil)
+	sh.log.completeScalars(sc, sh.cfg.Chunks)
+	if got := sc.Agg.Rows[0].Loss; got != 3 {
+		t.Errorf("the loss is %v, want 3", got)
 	}
 }

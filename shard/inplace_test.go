@@ -83,3 +83,13 @@ func TestStopInPlaceSavesOnce(t *testing.T) {
 		t.Errorf("the checkpoint is saved %d times", n)
 	}
 }
+
+func TestOnlyAChunkThatIsAheadSavesItsEvaluationParameters(t *testing.T) {
+	s := newStory(t, sgdJob(t, 1, 4), 1)
+	s.step(0)
+	readers := s.shards[0].readers
+	readers.chunks[0].evals = []evalCopy{{data: make([]float32, 8)}}
+	if ahead, level := readers.appendPoints(nil, 0, 0), readers.appendPoints(nil, 0, 1); len(ahead) != 1 || len(level) != 0 {
+		t.Errorf("the chunk saves %d sections for the previous step, and %d for its own", len(ahead), len(level))
+	}
+}

@@ -168,3 +168,18 @@ func TestLoadInBatches(t *testing.T) {
 		sameSections(t, name, sh.sections(id.Step), s.shards[0].sections(id.Step))
 	}
 }
+
+// A step that was committed before a write failed must not copy the rewound checkpoint beyond the buffer.
+func TestCommittedStepDropsARewoundCheckpoint(t *testing.T) {
+	cfg := sgdJob(t, 1, 10)
+	cfg.CutEvery = 1
+	s := batched(t, cfg, 0)
+	s.step(0)
+	s.write()
+	s.fail()
+	sh := s.shards[0]
+	sh.checkpoints.preserve(sh.cfg.Chunks)
+	if n := sh.buffered(); n > 0 || len(sh.checkpoints.pending) > 0 {
+		t.Errorf("the shard keeps %d checkpoints, with %d bytes of copies", len(sh.checkpoints.pending), n)
+	}
+}

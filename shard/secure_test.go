@@ -45,6 +45,9 @@ func TestMasksMustCancelInEveryChunk(t *testing.T) {
 		if strings.Contains(failure, "do not cancel") != (rest != 0) || (version == 0) != (rest != 0) {
 			t.Errorf("with a rest of %d, the shard has version %d and the failure %q", rest, version, failure)
 		}
+		if l := s.shards[0].log; l.Next != l.Applied {
+			t.Errorf("with a rest of %d, the log has a step that was not applied", rest)
+		}
 	}
 }
 

@@ -323,3 +323,13 @@ func TestPieceForAnEarlierRoundIsIgnored(t *testing.T) {
 		t.Errorf("got %+v", s.last())
 	}
 }
+
+func TestRefusalOfAnotherOfferDoesNotEndATransfer(t *testing.T) {
+	s, x := newStory(t, withPieces(sgdJob(t, 1, 2)), 1), largeStateOf(0, 1)
+	s.offer(x)
+	h := s.fromRank(wire.StatePiece, x.stateKey)
+	h.Code = wire.ErrGone // The header names none of the offered parts.
+	s.send(0, h, nil)
+	s.serve(x, math.MaxInt)
+	s.holdsLarge(x)
+}

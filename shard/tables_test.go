@@ -113,3 +113,12 @@ func TestFullTablesBroadcastNoFurtherVersion(t *testing.T) {
 		t.Errorf("version 1 is published with %d bytes, and version 2 with %d", len(fits), len(exceeds))
 	}
 }
+
+func TestFullTablesHaltAnAsynchronousJobAtOnce(t *testing.T) {
+	tables := storyOfFile(t, 1, oneTable).shards[0].tables
+	tables.traits.Lockstep = false
+	tables.fullAt = tables.cfg.Steps // Versions count the steps of all ranks together.
+	if step, full := tables.haltAt(); step != 0 || !full {
+		t.Errorf("got step %d and %v, want a halt at once", step, full)
+	}
+}
