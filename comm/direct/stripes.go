@@ -19,7 +19,6 @@ import (
 const (
 	stripeHeader = 4        // the bytes of a stripe's length
 	leastPiece   = 32 << 10 // A stripe is not cut into shorter pieces.
-	turnBytes    = 16 << 10 // A socket takes further pieces until it has had this many bytes.
 )
 
 // parallelBytes is the length from which a read or write has a goroutine for each socket. Below it, waking them costs
@@ -30,7 +29,7 @@ const parallelBytes = 256 << 10
 type cutter struct {
 	sockets int
 	socket  int // carries the next byte, which may belong to a header
-	carried int // the bytes of that socket's turn so far
+	pieces  int // of the stripe
 	stripe  int // the bytes that are left of the stripe
 	piece   int // the bytes that are left of the piece
 	size    int // of the stripe's pieces; the last may be shorter
@@ -38,24 +37,23 @@ type cutter struct {
 
 // begin starts a stripe of n bytes.
 func (c *cutter) begin(n int) {
-	pieces := max(1, min(n/leastPiece, c.sockets))
+	c.pieces = max(1, min(n/leastPiece, c.sockets))
 	c.stripe = n
-	c.size = (n-1)/pieces + 1
+	c.size = (n-1)/c.pieces + 1
 	c.piece = c.size
 }
 
-// advance passes n bytes of the current piece.
+// advance passes n bytes of the current piece. A stripe of one piece keeps its socket: short messages that alternate
+// between sockets lose more packets on a full link, and each loss delays all later messages.
 func (c *cutter) advance(n int) {
 	c.stripe -= n
 	c.piece -= n
-	c.carried += n
 	if c.piece > 0 {
 		return
 	}
 	c.piece = min(c.size, c.stripe)
-	if c.carried >= turnBytes {
+	if c.pieces > 1 {
 		c.socket = (c.socket + 1) % c.sockets
-		c.carried = 0
 	}
 }
 

@@ -57,8 +57,9 @@ func TestPiecesOfStripes(t *testing.T) {
 	}{
 		{[]int{100}, "0:104"},
 		{[]int{16300}, "0:16304"},
-		{[]int{99, 65536, 2}, "1:32823 2:32818"},
-		{[]int{300000, 3, 40000}, "0:100005 1:100001 2:100001 0:40004"},
+		{[]int{99, 65536, 2}, "0:32823 1:32818"},
+		{[]int{300000, 3, 40000}, "2:100005 0:100001 1:100001 2:40004"},
+		{[]int{40000}, "2:40004"},
 	} {
 		var bufs net.Buffers
 		for _, n := range x.lengths {
@@ -210,7 +211,7 @@ func TestLaterPiecesArriveFirst(t *testing.T) {
 	inStripeRig(t, func(r *stripeRig) {
 		c := r.connect(func(socket int, to, from net.Conn) { io.Copy(to, slowConn{from, 2_000_000 << socket}) })
 		var payloads [][]byte
-		for _, n := range []int{1, 1 << 20, turnBytes, 2 * leastPiece, 7, parallelBytes - 99, parallelBytes, leastPiece - 1, 1<<20 + 3} {
+		for _, n := range []int{1, 1 << 20, leastPiece, 2 * leastPiece, 7, parallelBytes - 99, parallelBytes, leastPiece - 1, 1<<20 + 3} {
 			payloads = append(payloads, randomBytes(n))
 			publish(c, payloads[len(payloads)-1])
 		}
