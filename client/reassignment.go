@@ -25,6 +25,22 @@ func (rs *rankSet) noteReassignment(m *wire.Message) {
 
 // awaitsReassignment reports whether a step should begin only under the next rank assignment.
 func (rs *rankSet) awaitsReassignment(step uint64) bool {
-	r := rs.reassignment
-	return len(rs.served) > 1 && r.step == step && r.view == rs.led.View && rs.now < r.until
+	return len(rs.served) > 1 && rs.expectsReassignment() && rs.reassignment.step == step
+}
+
+// expectsReassignment reports whether the latest announcement still holds.
+func (rs *rankSet) expectsReassignment() bool {
+	return rs.reassignment.view == rs.led.View && rs.now < rs.reassignment.until
+}
+
+// wantAnnounced lets a worker without ranks pull the parameters of the announced step, so that it can begin that step
+// together with the others. A pull that the shards refuse is not repeated.
+func (p *pulls) wantAnnounced() {
+	if len(p.ranks.served) > 0 || !p.ranks.expectsReassignment() {
+		return
+	}
+	step := p.ranks.reassignment.step
+	if v := &p.vers[step%uint64(len(p.vers))]; v.v < step && !v.isLent() && step < p.plan.Steps {
+		p.assign(v, step, true)
+	}
 }

@@ -41,3 +41,15 @@ func TestStepWaitsForAnAnnouncedReassignment(t *testing.T) {
 		t.Errorf("the further worker says %q", text)
 	}
 }
+
+func TestFurtherWorkerPullsBeforeItGetsRanks(t *testing.T) {
+	x := beforeReassignment(t)
+	if pulls := x.said(wire.Pull); len(pulls) == 0 || pulls[0].Step != 3 {
+		t.Errorf("the worker pulls %+v, want version 3", pulls)
+	}
+	x.view(1)
+	x.here(3)
+	if w := x.take(); w.Step != 3 {
+		t.Errorf("the worker begins step %d", w.Step)
+	}
+}
