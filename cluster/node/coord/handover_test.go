@@ -121,7 +121,7 @@ func TestFurtherWorkerGetsRanksBetweenSteps(t *testing.T) {
 	o.reach(7)
 	o.pass(8 * time.Second)
 	o.reach(8)
-	o.pass(4 * time.Second)
+	o.pass(time.Second)
 	o.join("c", 3)
 	o.pass(time.Second)
 	announced := uint64(0)

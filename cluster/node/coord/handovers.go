@@ -131,13 +131,20 @@ func (ho *handovers) due(now time.Duration) *ledger.Decision {
 	return ho.placement.nextHandover(step, now)
 }
 
-// isMidStep reports whether a further worker would delay the open step if it got ranks now. That is not so at the step's
-// beginning, or if the step takes unusually long.
-func (ho *handovers) isMidStep(now time.Duration) bool {
+// isMidStep reports whether a further worker, which has waited since the given time, would delay the open step if it got
+// ranks now. That is not so at the beginning of a step that it has waited for, or if the step takes unusually long.
+func (ho *handovers) isMidStep(since, now time.Duration) bool {
 	lasts := now - ho.open.at
 	handsOver := ho.stop.barrier == ho.open.step || ho.shards.restarting() != nil
-	return ho.stop.trains() && lasts < 2*ho.stepTook && (lasts > ho.stepTook/4 || handsOver)
+	isLate := since > ho.open.at || lasts > ho.stepTook/4
+	return ho.stop.trains() && lasts < 2*ho.stepTook && (isLate || handsOver)
 }
 
-// nextStep returns the first step of the update after the open one.
-func (ho *handovers) nextStep() uint64 { return ho.open.step + ho.cfg.Phases }
+// nextStep returns the next step that begins an update and follows no handover.
+func (ho *handovers) nextStep() uint64 {
+	step := ho.open.step + ho.cfg.Phases
+	if step == ho.stop.barrier {
+		step += ho.cfg.Phases
+	}
+	return step
+}

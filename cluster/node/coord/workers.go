@@ -20,6 +20,8 @@ type workerSet struct {
 	viewed  uint64          // value of moves when the rank assignment was last found to be current
 	delayed uint64          // value of moves when a new assignment was last left for the next step
 
+	delayedAt time.Duration // when the present assignment first had to change; 0: it is current
+
 	timeouts []stepTimeout // the latest ones, the oldest first
 	brokers  brokerSet
 }
@@ -78,10 +80,18 @@ func (ws *workerSet) delay(excused time.Duration) {
 func (ws *workerSet) noteChange() { ws.moves++ }
 
 // markViewed records that the rank assignment suits the workers as they are now.
-func (ws *workerSet) markViewed() { ws.viewed = ws.moves }
+func (ws *workerSet) markViewed() {
+	ws.viewed = ws.moves
+	ws.delayedAt = 0
+}
 
 // markDelayed records that the workers as they are now need another rank assignment, which may wait.
-func (ws *workerSet) markDelayed() { ws.delayed = ws.moves }
+func (ws *workerSet) markDelayed(now time.Duration) {
+	ws.delayed = ws.moves
+	if ws.delayedAt == 0 {
+		ws.delayedAt = max(now, 1)
+	}
+}
 
 // enter registers w, replacing any worker of the same name.
 func (ws *workerSet) enter(w *worker) {
