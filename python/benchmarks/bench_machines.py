@@ -25,7 +25,7 @@ import spot
 import testbed
 from switch import Switch, address
 
-WARMUP, MEASURED = 2, 3  # steps
+WARMUP, MEASURED = 2, 10  # steps
 PATIENCE = 120  # seconds for one step, or for the start
 
 
@@ -76,7 +76,7 @@ def never_clipped(setting: Setting, spares: int = 0) -> Row:
 COMPUTING = Setting(4, 1, computes=True)
 LARGE = Setting(4, 1, mbit=0, parameters=64 * 10**6)
 ADAMW = {"rule": "adamw"}
-# The scripts run torch's AdamW. These rows last longer than the others, and would include a timed checkpoint.
+# The scripts run torch's AdamW. These rows include no timed checkpoint.
 EXTERNAL = {"rule": "external", "settings": {"checkpoint": {"every": 100}}}
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 BFLOAT16 = Setting(4, 2, computes=True, bfloat16=True)
@@ -86,11 +86,11 @@ ONE_REPLICA = ("--replicas", "1")
 TRUSTED = (*ONE_REPLICA, "--trusted-network")
 NO_CHECKPOINTS = {"settings": EXTERNAL["settings"]}
 ROWS = {
-    "bf16:default": Row(BFLOAT16, options=UNTIMED, steps=10),
-    "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=10),
-    "bf16:external": Row(BFLOAT16, options={**UNTIMED, "rule": "external"}, steps=10),
-    "4x4": Row(Setting(4, 4)),
-    "4x4+4": Row(Setting(4, 4), spares=4),
+    "bf16:default": Row(BFLOAT16, options=UNTIMED, steps=25),
+    "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=25),
+    "bf16:external": Row(BFLOAT16, options={**UNTIMED, "rule": "external"}, steps=25),
+    "4x4": Row(Setting(4, 4), steps=25),
+    "4x4+4": Row(Setting(4, 4), spares=4, steps=25),
     "4x1+4": Row(Setting(4, 1), spares=4),
     "8x1+8": Row(Setting(8, 1, mbit=40), spares=8),  # At 60 Mbit/s, 16 machines need more than two cores.
     "overlap": Row(COMPUTING),
@@ -165,7 +165,7 @@ class Meter:
     def _measure_steps(self, row: Row, scripts: bool) -> Trial:
         setting = row.setting
         switch, machines = self.switch, range(len(self.switch.holders))
-        steps = row.steps if setting.mbit else 3 * row.steps
+        steps = row.steps
         times, traffic, cpu = [], [], []
         for count in (1 + row.warmup, steps):
             self.await_steps(count)
