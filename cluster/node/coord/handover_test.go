@@ -88,6 +88,15 @@ func TestOnlyLoadedReplicasArePromoted(t *testing.T) {
 	}
 }
 
+func TestNewCoordinatorShowsTheStepOfTheSurvivors(t *testing.T) {
+	o := exposed(t, 0)
+	o.restart()
+	o.fromPrimary(0, wire.Header{Kind: wire.Report, View: o.c.led.View, Lo: 5, Hi: 5})
+	if s := o.c.Status(o.now); s.Step != 5 {
+		t.Errorf("before shard 1 has reported, the status has step %d", s.Step)
+	}
+}
+
 func TestCopiesNeedRoom(t *testing.T) {
 	o := exposed(t, 3e9)
 	o.standAtBarrier()

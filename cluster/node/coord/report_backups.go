@@ -26,6 +26,9 @@ func (rp *reporter) describeBackups(s *watch.Status, now time.Duration) {
 		return
 	}
 	s.Replicas = 2
+	if s.State == watch.Running && !rp.shards.allRun() {
+		s.Step = max(s.Step, rp.lowestReported())
+	}
 	var exposed []int
 	for k := range rp.led.Owners {
 		if b, has := rp.led.Backup(k); has && !rp.isStillAlone(k) {
@@ -111,6 +114,18 @@ func (rp *reporter) describeDisk(shard int) string {
 		return fmt.Sprintf("the disk of shard %d", shard)
 	}
 	return fmt.Sprintf("the disk of shard %d on %s", shard, owner)
+}
+
+// lowestReported returns the updates that all running shards have made. A new coordinator has no reports of the others
+// until their backups have taken over.
+func (rp *reporter) lowestReported() uint64 {
+	step := rp.shards.furthest()
+	for i := range rp.shards.all {
+		if x := &rp.shards.all[i]; x.running || x.lo > 0 {
+			step = min(step, x.lo)
+		}
+	}
+	return rp.cfg.Progress(step)
 }
 
 // emitFailover adds the event for a failover. was is the state before it.
