@@ -49,6 +49,7 @@ class Handover(Machines):
         self.forget_steps()
         launchers[0].lose_power()
         self.train_until_replicas_on({"ps-2", "ps-3"})
+        self.says(launchers[1], "has two replicas of each shard again")
         launchers[0].kill()
         launchers[0] = self.launch(0, *flags)
         self.says(launchers[0], "resuming at step")
