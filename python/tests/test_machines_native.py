@@ -46,6 +46,8 @@ class Native(Machines):
         launchers[2].kill()
         self.reach(9, checkpoint=8)
         launchers[2] = self.launch(2, "--bundle", "4", *flags)
+        self.says(launchers[2], "waiting for a rank|resuming at step")  # It gets its ranks between two steps.
+        self.reach(11)
         self.says(launchers[2], "resuming at step")
         self.completes(launchers, ranks=12, bundle=4)
 
