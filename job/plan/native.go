@@ -66,7 +66,10 @@ func (p *Pipeline) explainNative() string {
 	if p.narrow == 0 {
 		return "\nall chunks travel in f32, because no script has named enough bfloat16 parameters to fill one"
 	}
-	text := fmt.Sprintf("\n%d of the %d parameters are in chunks that hold only bfloat16; the others travel in f32", p.narrow, p.Layout.P)
+	text := fmt.Sprintf("\n%d of the %d parameters are in chunks that hold only bfloat16", p.narrow, p.Layout.P)
+	if p.narrow < int64(p.Layout.P) {
+		text += "; the others travel in f32"
+	}
 	if p.Spec.Encoding.Pull == job.Native && !p.Native.Pulls {
 		text += "\nall parameters are pulled in f32, because their rounded copies do not fit memory_budget"
 	}
