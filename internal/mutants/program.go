@@ -45,6 +45,9 @@ func (p program) record(ctx context.Context, pattern string) (map[int][]test, er
 	if err != nil {
 		return nil, fmt.Errorf("listing the tests of %s: %w", p.folder, err)
 	}
+	if !testName.Match(names) {
+		return nil, fmt.Errorf("no test of %s matches %q", p.folder, pattern)
+	}
 	startup := cpuTime(list)
 	reaching := map[int][]test{}
 	for _, name := range testName.FindAllString(string(names), -1) {
