@@ -3,6 +3,7 @@ package client
 import (
 	"testing"
 
+	"tributary/comm/wire"
 	"tributary/job/plan"
 	"tributary/ledger"
 )
@@ -27,6 +28,18 @@ func TestStrangeClients(t *testing.T) {
 		if w := x.take(); len(w.Clients) != 1 || w.Clients[0] != 4 {
 			t.Errorf("asked for %v, the worker trains %v", clients, w.Clients)
 		}
+	}
+}
+
+func TestWorkerThatJoinsAgainTrainsNoClientOfAnother(t *testing.T) {
+	x := newScript(t, func(p *plan.Worker) { p.Clients, p.Streaming, p.Shrink = 5, false, true }).member()
+	x.open(0, 1, 2)
+	x.give(0, all()...)
+	x.hear(wire.Header{Kind: wire.Welcome, Worker: "me", Seq: 77, Code: wire.ErrStaleInc}, nil)
+	other := ledger.Member{Worker: "other", Incarnation: 1}
+	x.decide(ledger.Decision{Kind: ledger.Open, View: x.s.led.View + 1, Ranks: []ledger.Member{other, other}, Round: &ledger.Round{Clients: []int{3, 4}}})
+	if w, ok := x.s.Take(x.now); ok {
+		t.Errorf("the worker trains the clients %v", w.Clients)
 	}
 }
 
