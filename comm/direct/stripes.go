@@ -109,17 +109,21 @@ func closeSockets(sockets []*socket) (err error) {
 	return err
 }
 
+// Close closes all sockets, and ends their goroutines.
 func (c *stripedConn) Close() error {
 	c.dismiss()
 	return closeSockets(c.sockets)
 }
 
+// SetDeadline sets both deadlines of all sockets.
 func (c *stripedConn) SetDeadline(t time.Time) error { return c.setAll(net.Conn.SetDeadline, t) }
 
+// SetReadDeadline sets the read deadline of all sockets.
 func (c *stripedConn) SetReadDeadline(t time.Time) error {
 	return c.setAll(net.Conn.SetReadDeadline, t)
 }
 
+// SetWriteDeadline sets the write deadline of all sockets.
 func (c *stripedConn) SetWriteDeadline(t time.Time) error {
 	return c.setAll(net.Conn.SetWriteDeadline, t)
 }
@@ -175,6 +179,7 @@ func (c *stripedConn) readHeader() error {
 	return err
 }
 
+// Write sends b as one stripe.
 func (c *stripedConn) Write(b []byte) (int, error) {
 	if err := c.writeBuffers(net.Buffers{b}); err != nil {
 		return 0, err
