@@ -3,7 +3,9 @@ package broker
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +120,35 @@ func TestNewName(t *testing.T) {
 	})
 }
 
+// slowRoute returns an address whose connections reach target only after more than routeWait.
+func slowRoute(t *testing.T, target string) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	forward := func(from net.Conn) {
+		defer from.Close()
+		to, err := net.Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		defer to.Close()
+		go io.Copy(from, to)
+		io.Copy(to, from)
+	}
+	go func() {
+		for {
+			from, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			time.AfterFunc(routeWait*3/2, func() { forward(from) })
+		}
+	}()
+	return ln.Addr().String()
+}
+
 func testNewName(t *testing.T, k *keys.Broker) {
 	free, routes := ports.Free(t, 3)
 	start := func(name string, i int) (*Broker, error) {
@@ -155,6 +186,13 @@ func testNewName(t *testing.T, k *keys.Broker) {
 	until(brokers[0].Ready)
 	if _, err := start("new", 2); err == nil || !strings.Contains(err.Error(), "--name c and an empty --dir") {
 		t.Fatalf("Start = %v", err)
+	}
+	if k == nil {
+		port, _ := ports.Free(t, 1) // The other brokers do not dial this port.
+		slow := Cluster{Name: "c", Size: 3, Port: port[0], Routes: []string{slowRoute(t, routes[0]), slowRoute(t, routes[1])}}
+		if _, err := Start(Options{Name: "far", Cluster: slow}); !errors.Is(err, errAbsentReplica) {
+			t.Fatalf("Start with slow routes = %v", err)
+		}
 	}
 	again, err := start("c", 2)
 	if err != nil {

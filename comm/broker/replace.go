@@ -6,13 +6,17 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
 
 const (
-	// routeWait limits how long a new broker waits for a route to the running brokers of its cluster.
+	// handshakeWait limits how long a new broker waits for its routes to the running brokers of its cluster.
+	handshakeWait = 5 * time.Second
+	// routeWait limits how long it then waits for their answer.
 	routeWait = time.Second
 	// electionWait limits how long it waits for brokers that hold a store to elect a leader.
 	electionWait = 30 * time.Second
@@ -29,7 +33,11 @@ var errAbsentReplica = errors.New("holds no replica of the store")
 // joins the cluster without JetStream, which makes it no voter. It passes if the other brokers do not answer.
 func (b *Broker) checkNewName() error {
 	o := b.opts
-	if !b.unused || o.Cluster.Name == "" || o.Cluster.FixedNames || !slices.ContainsFunc(o.Cluster.Routes, listens) {
+	if !b.unused || o.Cluster.Name == "" || o.Cluster.FixedNames {
+		return nil
+	}
+	running := min(countListening(o.Cluster.Routes), o.Cluster.Size-1)
+	if running == 0 {
 		return nil
 	}
 	o.Logger = slog.New(slog.DiscardHandler) // The real start logs the warnings.
@@ -46,7 +54,7 @@ func (b *Broker) checkNewName() error {
 	defer srv.WaitForShutdown()
 	defer srv.Shutdown()
 	guest := &Broker{opts: o, srv: srv}
-	if !srv.ReadyForConnections(routeWait) {
+	if !srv.ReadyForConnections(handshakeWait) {
 		return nil // the real start reports the cause
 	}
 	if guest.own, err = guest.Connect(); err != nil {
@@ -55,6 +63,9 @@ func (b *Broker) checkNewName() error {
 	defer guest.own.Close()
 	tick := time.NewTicker(routeWait / 20)
 	defer tick.Stop()
+	for began := time.Now(); srv.NumRemotes() < running && time.Since(began) < handshakeWait; {
+		<-tick.C
+	}
 	for began := time.Now(); ; <-tick.C {
 		err := guest.lacksReplica()
 		if errors.Is(err, errAbsentReplica) {
@@ -87,11 +98,18 @@ func storeHolders(srv *server.Server) int {
 	return len(holders)
 }
 
-// listens reports whether something accepts connections at a route's address.
-func listens(route string) bool {
-	c, err := net.DialTimeout("tcp", route, routeWait)
-	if err == nil {
-		c.Close()
+// countListening returns the number of routes at whose address something accepts connections.
+func countListening(routes []string) int {
+	var count atomic.Int64
+	var dials sync.WaitGroup
+	for _, route := range routes {
+		dials.Go(func() {
+			if c, err := net.DialTimeout("tcp", route, routeWait); err == nil {
+				c.Close()
+				count.Add(1)
+			}
+		})
 	}
-	return err == nil
+	dials.Wait()
+	return int(count.Load())
 }
