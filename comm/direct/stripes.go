@@ -19,6 +19,11 @@ import (
 const (
 	stripeHeader = 4        // the bytes of a stripe's length
 	leastPiece   = 32 << 10 // A stripe is not cut into shorter pieces.
+
+	// A connection with at most fewSockets sockets shares its link with those of several other machines. They already
+	// fill most of it, and further sockets make it lose packets. So only stripes of at least longStripe are cut there.
+	fewSockets = 3
+	longStripe = 256 << 10
 )
 
 // parallelBytes is the length from which a read or write has a goroutine for each socket. Below it, waking them costs
@@ -38,6 +43,9 @@ type cutter struct {
 // begin starts a stripe of n bytes.
 func (c *cutter) begin(n int) {
 	c.pieces = max(1, min(n/leastPiece, c.sockets))
+	if c.sockets <= fewSockets && n < longStripe {
+		c.pieces = 1
+	}
 	c.stripe = n
 	c.size = (n-1)/c.pieces + 1
 	c.piece = c.size

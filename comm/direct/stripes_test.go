@@ -50,7 +50,7 @@ func TestStripedConn(t *testing.T) {
 
 // Both ends derive the pieces, so these must never change.
 func TestPiecesOfStripes(t *testing.T) {
-	c := &stripedConn{out: cutter{sockets: 3}}
+	c := &stripedConn{out: cutter{sockets: 4}}
 	for _, x := range []struct {
 		lengths []int
 		want    string // each turn's socket and bytes
@@ -58,7 +58,7 @@ func TestPiecesOfStripes(t *testing.T) {
 		{[]int{100}, "0:104"},
 		{[]int{16300}, "0:16304"},
 		{[]int{99, 65536, 2}, "0:32823 1:32818"},
-		{[]int{300000, 3, 40000}, "2:100005 0:100001 1:100001 2:40004"},
+		{[]int{300000, 4, 40000}, "2:75005 3:75001 0:75001 1:75001 2:40004"},
 		{[]int{40000}, "2:40004"},
 	} {
 		var bufs net.Buffers
@@ -71,6 +71,15 @@ func TestPiecesOfStripes(t *testing.T) {
 		}
 		if strings.Join(got, " ") != x.want {
 			t.Errorf("%v is cut into %v, want %s", x.lengths, got, x.want)
+		}
+	}
+}
+
+func TestFewSocketsShareOnlyLongStripes(t *testing.T) {
+	for length, want := range map[int]int{65536: 1, 262143: 1, 262144: 3} {
+		c := &stripedConn{out: cutter{sockets: 3}}
+		if got := len(c.cut(net.Buffers{make([]byte, length)})); got != want {
+			t.Errorf("%d bytes are cut into %d pieces, want %d", length, got, want)
 		}
 	}
 }
