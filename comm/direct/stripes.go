@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"io"
-	"math"
 	"net"
 	"sync"
 	"time"
@@ -19,11 +18,7 @@ import (
 const (
 	stripeHeader = 4        // the bytes of a stripe's length
 	leastPiece   = 32 << 10 // A stripe is not cut into shorter pieces.
-
-	// A connection with at most fewSockets sockets shares its link with those of several other machines. They already
-	// fill most of it, and further sockets make it lose packets. So only stripes of at least longStripe are cut there.
-	fewSockets = 3
-	longStripe = 256 << 10
+	uncut        = 1 << 31  // With this bit in its header, a stripe is one piece.
 )
 
 // parallelBytes is the length from which a read or write has a goroutine for each socket. Below it, waking them costs
@@ -40,10 +35,11 @@ type cutter struct {
 	size    int // of the stripe's pieces; the last may be shorter
 }
 
-// begin starts a stripe of n bytes.
-func (c *cutter) begin(n int) {
+// begin starts the stripe that has this header.
+func (c *cutter) begin(header uint32) {
+	n := int(header &^ uncut)
 	c.pieces = max(1, min(n/leastPiece, c.sockets))
-	if c.sockets <= fewSockets && n < longStripe {
+	if header&uncut != 0 {
 		c.pieces = 1
 	}
 	c.stripe = n
@@ -80,6 +76,7 @@ type stripedConn struct {
 	net.Conn         // the first socket
 	sockets          []*socket
 	in, out          cutter
+	pace             paceMeter // of the writes
 	readers, writers *crew
 	dismiss          func() // ends the crews
 }
@@ -151,7 +148,7 @@ func (c *stripedConn) Read(b []byte) (int, error) {
 		}
 	}
 	b = b[:min(len(b), c.in.stripe)]
-	if len(b) < parallelBytes-maxLine { // The link's buffer has taken the start of the payload.
+	if c.in.pieces == 1 || len(b) < parallelBytes-maxLine { // The link's buffer has taken the start of the payload.
 		n, err := c.sockets[c.in.socket].in.Read(b[:min(len(b), c.in.piece)])
 		c.in.advance(n)
 		return n, err
@@ -174,15 +171,15 @@ func (c *stripedConn) Read(b []byte) (int, error) {
 
 func (c *stripedConn) readHeader() error {
 	from := c.sockets[c.in.socket].in
-	header, err := from.Peek(stripeHeader)
+	b, err := from.Peek(stripeHeader)
 	if err != nil {
 		return err
 	}
-	n := binary.LittleEndian.Uint32(header)
-	if n == 0 || n > math.MaxInt32 {
+	header := binary.LittleEndian.Uint32(b)
+	if header&^uncut == 0 {
 		return errProtocol
 	}
-	c.in.begin(int(n))
+	c.in.begin(header)
 	_, err = from.Discard(stripeHeader)
 	return err
 }
@@ -203,8 +200,10 @@ type turn struct {
 
 // writeBuffers is like Write for several buffers.
 func (c *stripedConn) writeBuffers(bufs net.Buffers) error {
+	n := lengthOf(bufs)
+	defer c.pace.count(n, time.Now())
 	turns := c.cut(bufs)
-	if lengthOf(bufs) < parallelBytes {
+	if n < parallelBytes || len(turns) == 1 {
 		for _, t := range turns {
 			if err := writeAll(c.sockets[t.socket].Conn, t.bufs); err != nil {
 				return err
@@ -234,8 +233,9 @@ func (c *stripedConn) cut(bufs net.Buffers) (turns []turn) {
 	for i, b := range bufs {
 		for len(b) > 0 {
 			if c.out.stripe == 0 {
-				c.out.begin(nextStripe(bufs[i:]))
-				add(binary.LittleEndian.AppendUint32(nil, uint32(c.out.stripe)))
+				header := c.headerFor(nextStripe(bufs[i:]))
+				c.out.begin(header)
+				add(binary.LittleEndian.AppendUint32(nil, header))
 			}
 			n := min(len(b), c.out.piece)
 			add(b[:n])
@@ -244,6 +244,14 @@ func (c *stripedConn) cut(bufs net.Buffers) (turns []turn) {
 		}
 	}
 	return turns
+}
+
+// headerFor returns the header of a stripe of n bytes.
+func (c *stripedConn) headerFor(n int) uint32 {
+	if c.out.sockets <= fewSockets && !c.pace.fast {
+		return uint32(n) | uncut
+	}
+	return uint32(n)
 }
 
 // nextStripe returns the length of the stripe that begins with bufs. It has one tensor, because the peer reads one at a

@@ -75,13 +75,48 @@ func TestPiecesOfStripes(t *testing.T) {
 	}
 }
 
-func TestFewSocketsShareOnlyLongStripes(t *testing.T) {
-	for length, want := range map[int]int{65536: 1, 262143: 1, 262144: 3} {
-		c := &stripedConn{out: cutter{sockets: 3}}
-		if got := len(c.cut(net.Buffers{make([]byte, length)})); got != want {
-			t.Errorf("%d bytes are cut into %d pieces, want %d", length, got, want)
-		}
+func TestFewSocketsShareOnlyFastStreams(t *testing.T) {
+	chunk := randomBytes(1 << 20)
+	for interval, want := range map[time.Duration]int{5 * time.Millisecond: 1, 3 * time.Millisecond: 3} {
+		bubble.Test(t, func(t *testing.T) {
+			var near, far []*socket
+			for range 3 {
+				a, b := net.Pipe()
+				near = append(near, newSocket(withProgress(a)))
+				far = append(far, newSocket(withProgress(b)))
+			}
+			from, to := newStripedConn(near), newStripedConn(far)
+			defer from.Close()
+			defer to.Close()
+			go func() {
+				for range 30 {
+					from.Write(chunk)
+				}
+			}()
+			got := make([]byte, len(chunk))
+			for i := range 30 {
+				<-time.After(interval)
+				if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, chunk) {
+					t.Fatalf("chunk %d has not arrived whole: %v", i, err)
+				}
+			}
+			if to.in.pieces != want {
+				t.Errorf("with 1 MiB every %v, the last stripe has %d pieces, want %d", interval, to.in.pieces, want)
+			}
+		})
 	}
+}
+
+func TestOneLongWriteShowsThePace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		for n, want := range map[int]bool{240e6: false, 260e6: true} {
+			var m paceMeter
+			m.count(n, time.Now().Add(-time.Second))
+			if m.fast != want {
+				t.Errorf("after %d bytes in a second, fast is %v", n, m.fast)
+			}
+		}
+	})
 }
 
 // A server of 0.7.0 names no number, which counts as 1.
