@@ -106,7 +106,7 @@ func runPage(t *testing.T, clone, script string) string {
 	}
 	cmd := exec.CommandContext(ctx, "unshare", append(alone, file)...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath", "GOPROXY=off", "PATH="+path)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "PATH="+path)
 	cmd.WaitDelay = 5 * time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {
