@@ -22,6 +22,7 @@ import (
 	"tributary/comm/direct"
 	"tributary/comm/wire"
 	"tributary/internal/bubble"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -39,7 +40,7 @@ func TestFields(t *testing.T) {
 	}
 	for kind := wire.Push; kind < wire.NumKinds; kind++ {
 		ofScripts := kind >= wire.Attend && kind <= wire.ParcelPiece // The tests of package sitelink check these.
-		if !c.seen[kind] && !ofScripts {
+		if tier.IsLong() && !c.seen[kind] && !ofScripts {
 			t.Errorf("no process has sent a %s: add a seed to simulate, or a step to runDrivers", wire.Uses[kind].Name)
 		}
 	}
@@ -81,7 +82,7 @@ func seedWithFailingSite(t *testing.T) uint64 {
 // simulate observes the state machines under faults.
 func (c *fieldCheck) simulate(t *testing.T) {
 	seeds := []uint64{40 | Learners, 41 | Learners, 42 | Learners, 43 | Nodes, 44 | Nodes, 45 | Nodes, Registered, Embeddings, Private}
-	for seed := range uint64(40) {
+	for seed := range tier.Pick[uint64](8, 40, 40) {
 		seeds = append(seeds, seed)
 	}
 	seeds = append(seeds, seedWithStepTimeout(t))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"text/tabwriter"
@@ -144,6 +145,7 @@ func TestGrowth(t *testing.T) {
 
 // BenchmarkGrowth prints what a mean and the busiest machine receive, and the CPU time of their state machines.
 func BenchmarkGrowth(b *testing.B) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	for _, machines := range []int{4, 32, 128} {
 		b.Run(fmt.Sprint(machines), func(b *testing.B) {
 			var all growthCosts

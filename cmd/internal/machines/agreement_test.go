@@ -227,11 +227,11 @@ func playSeeds(t *testing.T, from, to uint64) {
 	}
 }
 
-func TestSeededSchedules(t *testing.T) { playSeeds(t, 0, 100) }
+func TestSeededSchedules(t *testing.T) { playSeeds(t, 0, 40) }
 
 func TestMoreSeededSchedules(t *testing.T) {
 	tier.Long(t)
-	playSeeds(t, 100, 3000)
+	playSeeds(t, 40, 3000)
 }
 
 // FuzzMessages checks that no greeting and no message makes a launcher panic.
