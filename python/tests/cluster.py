@@ -13,6 +13,8 @@ import time
 import unittest
 
 PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), "..", "..", "bin", "ps"))
+HERE = pathlib.Path(__file__).resolve().parent
+PYTHONPATH = os.pathsep.join([str(HERE.parent), str(HERE / "startup")])  # for the scripts that tests start
 SOAK = os.environ.get("TRIBUTARY_SOAK") == "1"
 LONG = SOAK or os.environ.get("TRIBUTARY_LONG") == "1"
 # Tests wait this long for a process or a condition before they count it as hanging. It is beyond the reach of load.

@@ -36,7 +36,7 @@ def set_environment():
     """Makes this process and its children use this checkout, and one thread each for arithmetic."""
     for variable, program in ("TRIBUTARY_PS", "ps"), ("TRIBUTARY_WORKER", "worker"):
         os.environ[variable] = os.path.abspath(os.environ.get(variable) or ROOT / "bin" / program)
-    os.environ["PYTHONPATH"] = os.pathsep.join([str(HERE.parent), str(HERE)])
+    os.environ["PYTHONPATH"] = os.pathsep.join([str(HERE.parent), str(HERE), str(HERE / "startup")])
     os.environ["OMP_NUM_THREADS"] = "1"
     sys.path.insert(0, str(HERE.parent))
 

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import unittest
 
-from cluster import long
+from cluster import PYTHONPATH, long
 from test_arguments import WithCluster
 from tributary.worker import program
 
@@ -39,7 +39,7 @@ class Launchers(WithCluster):
     def run_script(self, text, *launcher, **variables):
         script = pathlib.Path(self.cluster.path("train.py"))
         script.write_text(text)
-        env = {**os.environ, "TRIBUTARY_NATS": self.cluster.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": str(ROOT / "python"),
+        env = {**os.environ, "TRIBUTARY_NATS": self.cluster.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": PYTHONPATH,
                "GLOO_SOCKET_IFNAME": socket.if_indextoname(1), "OMP_NUM_THREADS": "1", **variables}
         run = subprocess.run([sys.executable, *launcher, script], env=env, cwd=script.parent, capture_output=True, text=True, timeout=300)
         self.assertEqual(run.returncode, 0, run.stderr)

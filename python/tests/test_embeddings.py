@@ -21,7 +21,7 @@ import torch
 import torch.nn.functional as F
 
 import tributary
-from cluster import PS, Cluster, long, until
+from cluster import PS, PYTHONPATH, Cluster, long, until
 from test_kills import Script
 from test_models import Scaler
 from tributary.exported import map_tensors
@@ -42,7 +42,7 @@ def setUpModule():
     cluster = Cluster(servers=2)
     unittest.addModuleCleanup(cluster.close)
     environment = mock.patch.dict(os.environ, TRIBUTARY_NATS=cluster.nats, TRIBUTARY_PS=os.path.abspath(PS), TRIBUTARY_WORKER=os.path.abspath(program()),
-                                  PYTHONPATH=str(ROOT / "python"))
+                                  PYTHONPATH=PYTHONPATH)
     environment.start()
     unittest.addModuleCleanup(environment.stop)
 
@@ -630,6 +630,7 @@ class Examples(Case):
             runpy.run_path(str(ROOT / "examples" / "pytorch" / "deepfm.py"), run_name="__main__")
         return float(said.call_args.args[0].removeprefix("AUC "))
 
+    @long
     def test_generated_clicks(self):
         self.assertGreater(self.deepfm("generated", "--examples=10000", "--batch=256"), 0.6)
 

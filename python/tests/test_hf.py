@@ -16,7 +16,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import PS, Cluster
+from cluster import PS, PYTHONPATH, Cluster
 from own_optimizers import Averaged, GlobalScale
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
@@ -380,7 +380,7 @@ class HuggingFace(unittest.TestCase):
 
     def launch(self, name, *args):
         env = {k: v for k, v in os.environ.items() if not k.startswith("TRIBUTARY_")}
-        env.update(TRIBUTARY_PS=os.path.abspath(PS), TRIBUTARY_WORKER=os.path.abspath(program()), PYTHONPATH=str(ROOT / "python"), OMP_NUM_THREADS="1")
+        env.update(TRIBUTARY_PS=os.path.abspath(PS), TRIBUTARY_WORKER=os.path.abspath(program()), PYTHONPATH=PYTHONPATH, OMP_NUM_THREADS="1")
         command = [sys.executable, "-m", "tributary", "run", "-n", "2", "--dir", f"{name}-state", llama.__file__, name, *args]
         run = subprocess.run(command, env=env, cwd=self.dir, capture_output=True, text=True)
         self.assertEqual(run.returncode, 0, run.stdout + run.stderr)

@@ -14,7 +14,7 @@ import sys
 import unittest
 from unittest import mock
 
-from cluster import Cluster, long
+from cluster import PYTHONPATH, Cluster, long
 
 EXAMPLES = pathlib.Path(__file__).parents[2] / "examples" / "pytorch"
 LLAMA = {"model_type": "llama", "vocab_size": 259, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1, "num_attention_heads": 2}
@@ -60,7 +60,7 @@ class Examples(unittest.TestCase):
 
     def run_script(self, script, arguments, code=0):
         paths = {name: os.path.abspath(os.environ[name]) for name in ("TRIBUTARY_WORKER",) if name in os.environ}
-        env = {**os.environ, **paths, "PYTHONPATH": str(EXAMPLES.parents[1] / "python"), "TRIBUTARY_NATS": self.cluster.nats, "HF_HUB_OFFLINE": "1",
+        env = {**os.environ, **paths, "PYTHONPATH": PYTHONPATH, "TRIBUTARY_NATS": self.cluster.nats, "HF_HUB_OFFLINE": "1",
                "OMP_NUM_THREADS": "1"}
         run = subprocess.run([sys.executable, EXAMPLES / script, *arguments.split()], env=env, cwd=self.folder, capture_output=True, text=True)
         self.assertEqual(run.returncode, code, run.stderr)

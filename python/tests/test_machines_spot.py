@@ -128,6 +128,8 @@ class Files(Spot):
         self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
         lost = self.sole_holders(20, pairs)
+        for i in lost:  # The second machine must not act on the first one's loss.
+            self.latest[i].signal_all(signal.SIGSTOP)
         for i in lost:
             self.latest[i].kill()
             self.replace(i)

@@ -13,7 +13,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster, long
+from cluster import PYTHONPATH, Cluster, long
 from test_torch import problem
 from tributary.worker import program
 
@@ -25,7 +25,7 @@ class Pages(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = Cluster()
-        cls.env = {**os.environ, "TRIBUTARY_NATS": cls.cluster.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": str(ROOT / "python")}
+        cls.env = {**os.environ, "TRIBUTARY_NATS": cls.cluster.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": PYTHONPATH}
 
     @classmethod
     def tearDownClass(cls):

@@ -102,7 +102,8 @@ class Ported(Launch):
             for x in opt.loader(torch.ones(8, 1), 2):
                 raise MemoryError
         """, start="")
-        done = subprocess.run([sys.executable, self.dir / "fit.py"], capture_output=True, text=True)
+        env = {**os.environ, "PYTHONPATH": str(ROOT / "python")}  # keeps the collections at the end
+        done = subprocess.run([sys.executable, self.dir / "fit.py"], env=env, capture_output=True, text=True)
         self.assertEqual(done.stderr.splitlines()[-1], "MemoryError", done.stderr)
 
     def test_each_process_gets_a_gpu(self):

@@ -17,7 +17,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import PS, Cluster
+from cluster import PS, PYTHONPATH, Cluster
 from test_loss_examples import EXAMPLES, KILL, long, with_transformers
 
 sys.path += [str(EXAMPLES), str(EXAMPLES.parent / "papers" / "pytorch")]
@@ -386,7 +386,7 @@ class Scripts(unittest.TestCase):
         """One of two processes is killed in a later iteration of SePPO. It recovers the earlier checkpoints, and no bit changes."""
         want = digest(run("diffusion_seppo.py", SEPPO + " --ranks 2"))
         pathlib.Path("kill").touch()
-        env = {**{name: x for name, x in os.environ.items() if name != "TRIBUTARY_NATS"}, "PYTHONPATH": str(EXAMPLES.parents[1] / "python")}
+        env = {**{name: x for name, x in os.environ.items() if name != "TRIBUTARY_NATS"}, "PYTHONPATH": PYTHONPATH}
         launched = subprocess.run(f"{self.ps} run -n 2 --python {sys.executable} {EXAMPLES}/diffusion_seppo.py {SEPPO}", shell=True, env=env,
                                   capture_output=True, text=True)
         self.assertEqual((launched.returncode, os.path.exists("kill"), launched.stdout.count(want)), (0, False, 2), launched.stdout + launched.stderr)

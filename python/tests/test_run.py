@@ -17,7 +17,7 @@ from unittest import mock
 import numpy as np
 
 import tributary
-from cluster import PS, until
+from cluster import PS, PYTHONPATH, until
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -60,7 +60,7 @@ class Launch(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.dir = pathlib.Path(folder.name)
         inherited = {k: v for k, v in os.environ.items() if not k.startswith("TRIBUTARY_")}
-        self.env = {**inherited, **PROGRAMS, "PYTHONPATH": str(ROOT / "python"), "OMP_NUM_THREADS": "1"}
+        self.env = {**inherited, **PROGRAMS, "PYTHONPATH": PYTHONPATH, "OMP_NUM_THREADS": "1"}
 
     def script(self, text, start=FIT):
         (self.dir / "fit.py").write_text(start + textwrap.dedent(text))

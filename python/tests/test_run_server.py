@@ -16,7 +16,7 @@ from unittest import mock
 import numpy as np
 
 import tributary
-from cluster import HANG_SECONDS, PS, Cluster, long, until
+from cluster import HANG_SECONDS, PS, PYTHONPATH, Cluster, long, until
 from sites import Regression
 from tributary._federated import attachments, lanes, plain_values
 from tributary.worker import program
@@ -419,7 +419,7 @@ class Example(unittest.TestCase):
 
     def start(self, *command, creds=None):
         env = {key: value for key, value in os.environ.items() if key != "TRIBUTARY_NATS"}
-        env.update(TRIBUTARY_WORKER=os.path.abspath(program()), PYTHONPATH=str(ROOT / "python"))
+        env.update(TRIBUTARY_WORKER=os.path.abspath(program()), PYTHONPATH=PYTHONPATH)
         env.update({"TRIBUTARY_CREDS": f"keys/{creds}.creds"} if creds else {})
         process = subprocess.Popen(command, cwd=self.folder, env=env, stdout=subprocess.PIPE, text=True)
         self.addCleanup(process.communicate)

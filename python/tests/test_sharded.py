@@ -13,7 +13,7 @@ import torch
 import torch.distributed as dist
 
 import tributary
-from cluster import long
+from cluster import PYTHONPATH, long
 from groups import TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_of, shard, train, vector
 from test_ddp import ROOT
 from test_epochs import warnings
@@ -348,7 +348,7 @@ class Mistakes(Workers):
 class Example(Groups):
     @long
     def test_llama(self):
-        env = {**os.environ, "TRIBUTARY_NATS": self.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": str(ROOT / "python"),
+        env = {**os.environ, "TRIBUTARY_NATS": self.nats, "TRIBUTARY_WORKER": os.path.abspath(program()), "PYTHONPATH": PYTHONPATH,
                "GLOO_SOCKET_IFNAME": "lo", "OMP_NUM_THREADS": "1"}
         for options in [], ["--diloco"]:
             run = subprocess.run([sys.executable, "-m", "torch.distributed.run", "--rdzv-backend=c10d", "--rdzv-endpoint=127.0.0.1:0",
