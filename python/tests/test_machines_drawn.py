@@ -88,8 +88,8 @@ class Drawn(Machines):
         reached = self.pulled()[-1]
         for i in order:
             self.latest[i].terminate()
-            if self.draw.random() < 0.5:
-                self.says(self.latest[i], "moving this machine's work|the job at a checkpoint")
+            if self.draw.random() < 0.5:  # The earlier signals may already have stopped the job.
+                self.says(self.latest[i], "moving this machine's work|the job at a checkpoint|stopped at step")
         self.ends([self.latest[i] for i in order], 0, 128 + signal.SIGTERM)
         if self.shared:
             self.new_hosts(self.draw.choice([3, 4]))
