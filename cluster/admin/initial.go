@@ -328,7 +328,7 @@ func (u *upload) flush() error {
 		if err := u.s.ask(u.ctx, u.shard, "part-put", PartRequest{Piece: i}, b, nil); err != nil {
 			return err
 		}
-		if time.Since(began) < quickPiece && u.s.held.Add(-1) >= 0 {
+		if isQuick(len(b), time.Since(began)) && u.s.held.Add(-1) >= 0 {
 			<-u.s.way
 		}
 		u.s.progress(len(b))
@@ -336,6 +336,12 @@ func (u *upload) flush() error {
 		return nil
 	})
 	return u.ctx.Err()
+}
+
+// isQuick reports whether a reply shows that the link has room for another piece. The limit shrinks with the piece,
+// because the few bytes at the end of a file cross any link quickly.
+func isQuick(size int, took time.Duration) bool {
+	return took < quickPiece*time.Duration(size)/checkpoint.PieceLen
 }
 
 var errNotWhole = errors.New("the uploaded data arrived incomplete or damaged")
