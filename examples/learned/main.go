@@ -54,7 +54,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Printf("loss after %d steps on new seeds: %.3f, before %.3f\n", steps, after, before)
+	fmt.Printf("mean loss of %d steps on new seeds: %.3f, before %.3f\n", steps, after, before)
 	fmt.Printf("for a job: --set optimizer.rule=%s --set 'optimizer.hyper=%s' --set optimizer.hyper.weights=@%s\n", r.name, r.hyper, flag.Arg(0))
 }
 
