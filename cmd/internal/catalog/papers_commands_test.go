@@ -85,14 +85,17 @@ func runAsReader(t *testing.T, root, command string, file paperFile) outcome {
 			t.Fatal(err)
 		}
 	}
+	run := func(command string) string {
+		command = strings.ReplaceAll(command, "FILE", "'"+filepath.Join(dir, file.Path)+"'")
+		if strings.HasPrefix(command, "go ") { // Go needs the module.
+			return runCommand(t, root, command)
+		}
+		return runCommand(t, dir, command)
+	}
 	for _, prepare := range file.Commands {
-		runCommand(t, dir, prepare)
+		run(prepare)
 	}
-	command = strings.ReplaceAll(command, "FILE", "'"+filepath.Join(dir, file.Path)+"'")
-	if strings.HasPrefix(command, "go ") { // Go needs the module.
-		return outcome{Output: runCommand(t, root, command)}
-	}
-	o := outcome{Output: runCommand(t, dir, command)}
+	o := outcome{Output: run(command)}
 	if summaries, _ := filepath.Glob(filepath.Join(dir, "runs", "*", "summary.json")); len(summaries) == 1 {
 		text, err := os.ReadFile(summaries[0])
 		if err == nil {

@@ -47,7 +47,7 @@
     learned: go run ./examples/learned FILE
     mime_lite: tributary simulate examples/federated/digits.yaml --set strategy=MimeLite
     moe_bias: tributary rules moe_bias
-    mu_lo: go run ./examples/learned -rule mu_lo -mup FILE
+    mu_lo: "tributary up --set 'model={kind: mup, hidden: [128, 128]}' --set optimizer.rule=mu_lo --set 'optimizer.hyper={features: momenta, step: 0.1, hidden: fc2.weight, scale: 1}' --set optimizer.hyper.weights=@FILE"
     scaffold: tributary simulate examples/federated/digits.yaml --set strategy=SCAFFOLD
   settings:
     ag_nonconvex: --set optimizer.hyper.lambda=0.0001 --set optimizer.hyper.lr=0.1
@@ -58,7 +58,8 @@
   files:
     - {rows: [coto, dot, LoRA], path: first/model.safetensors, commands: [tributary up --dir first]}
     - {rows: [USEFUL], path: early/model.safetensors, commands: [tributary up --set steps=50 --dir early]}
-    - {rows: [l2o_pa, learned, mu_lo], path: weights.json}
+    - {rows: [l2o_pa, learned], path: weights.json}
+    - {rows: [mu_lo], path: weights.json, commands: [go run ./examples/learned -rule mu_lo -mup FILE]}
   switches:
     delayed_nesterov: --set optimizer.hyper.momentum=0
     swats: --set optimizer.hyper.switch_eps=0 --set optimizer.hyper.switch_rel=0
@@ -80,7 +81,6 @@
     l2o_pa: on new seeds <= 1
     learned: on new seeds <= 1
     moe_bias: status 0, because no built-in model has experts, so the command only prints the rule
-    mu_lo: on new seeds <= 1
     OptEx with parallel gradients: loss after…steps <= 1
     Optimistic mirror descent, exp-concave: residual <= 0.25
     Beta-GD: accuracy >= 0.9
