@@ -66,6 +66,7 @@ func trainOnTable(t *testing.T, table, name, kind, arguments string) error {
 			if !strings.Contains(arguments, "optimizer") {
 				flags.Set = append(flags.Set, "optimizer.rule="+name)
 			}
+		case strings.HasSuffix(set, "=@FILE"): // The job trains with the default here, and with the file in TestPapersCommands.
 		case !strings.HasPrefix(set, "data.name="):
 			flags.Set = append(flags.Set, set)
 		}
