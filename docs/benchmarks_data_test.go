@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -120,7 +121,13 @@ func (s sample) String() string {
 
 // around returns a central value and the sample's range. It omits a range whose ends look the same.
 func (s sample) around(center float64, decimals int) string {
-	format := func(x float64) string { return strconv.FormatFloat(x, 'f', decimals, 64) }
+	format := func(x float64) string {
+		text := strconv.FormatFloat(x, 'f', decimals, 64)
+		if strings.Trim(text, "-0.") == "" { // A value that rounds to zero has no sign.
+			return strings.TrimPrefix(text, "-")
+		}
+		return text
+	}
 	least, most := format(slices.Min(s)), format(slices.Max(s))
 	if least == most {
 		return format(center)
@@ -132,6 +139,7 @@ func TestSample(t *testing.T) {
 	for want, s := range map[string]sample{
 		"2.00 (1.00–9.00)": {9, 1, 2},
 		"12.5 (12.0–13.0)": {12, 13},
+		"0.10 (0.00–0.20)": {-0.004, 0.1, 0.2},
 		"1235":             {1234.6},
 		"0.31":             {0.311, 0.312},
 		"1.25 (0.50–2.00)": sample{1, 8}.over(sample{2, 4}),
