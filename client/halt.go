@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"tributary/comm/wire"
@@ -30,4 +31,15 @@ func (s *Session) halt(rank int, why string, now time.Duration) ([]Out, error) {
 	s.validator.haltJob(rank, r.next, wire.ErrBadShape, why)
 	s.err = fmt.Errorf("%w: %s", ErrHalted, why)
 	return s.outs, s.err
+}
+
+// haltError returns the error of a session whose job has halted. A shard reports a non-finite push to the worker and to
+// the coordinator, so the halt may overtake the refusal. The worker gets the error of the refusal in either order.
+func (s *Session) haltError() error {
+	// Only that report and the worker's own reports begin with the worker's name.
+	text, namesWorker := strings.CutPrefix(s.led.Reason, "worker "+s.cfg.Worker+": ")
+	if namesWorker && len(s.pushes.flight) > 0 && !s.validator.hasReported() {
+		return notFinite(text)
+	}
+	return fmt.Errorf("%w: %s", ErrHalted, s.led.Reason)
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/machines"
 	"tributary/comm/wire"
 	"tributary/job/jobfile"
@@ -34,7 +33,7 @@ func (r *run) trainTo13(sets ...string) trainees {
 // pushNaN pushes a NaN in the last chunk, and ends the scripts of all machines. Those at the given places have pushed it.
 func (r trainees) pushNaN(step uint64, places ...int) {
 	r.Helper()
-	if _, err := r.work(step+1, float32(math.NaN())); !errors.Is(err, wire.ErrNotFinite) && !errors.Is(err, client.ErrHalted) {
+	if _, err := r.work(step+1, float32(math.NaN())); !errors.Is(err, wire.ErrNotFinite) {
 		r.Fatalf("the push has ended with %v", err)
 	}
 	halts := make([]machines.Halt, len(r.machines))

@@ -20,7 +20,7 @@ func (l *loop) noteNotFinite(q any, err error) {
 }
 
 func (l *loop) pushedNotFinite(q any, err error) bool {
-	if errors.Is(err, client.ErrHalted) { // The news of the halt may overtake the shard's refusal.
+	if errors.Is(err, client.ErrHalted) { // A halt because of another worker may overtake the shard's refusal.
 		return slices.ContainsFunc(l.pushed, func(grad []float32) bool { return wire.FirstNonFinite(grad) >= 0 })
 	}
 	report, isReport := q.(*reportRequest)
