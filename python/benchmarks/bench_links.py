@@ -22,7 +22,7 @@ from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_
 
 LAYERS, WIDTH = 2, 1000
 COMPUTE = 0.3  # seconds of one worker in one step
-WARMUP, MEASURED = 3, 6  # steps
+WARMUP, MEASURED = 3, 25  # steps
 INNER_STEPS, WARMUP_ROUNDS, MEASURED_ROUNDS = 30, 2, 2  # for DiLoCo and local SGD
 
 
