@@ -212,9 +212,9 @@ class Recovery(Machines):
             self.program = [*side, *program]
             return self.launch(i, FLAG)
 
-        def reaches(side, home, step):
+        def reaches(side, home, step, field="step"):
             said = subprocess.run([*side, *program, "status", "fit", "--json"], cwd=home, env=self.env, capture_output=True)
-            return json.loads(said.stdout or "{}").get("step") == step
+            return json.loads(said.stdout or "{}").get(field) == step
 
         ip(near, f"link add wire type veth peer name wire netns {far[1].split('=')[1]}")
         for side, numbers in (near, (1, 100, 101)), (far, (2, 3)):
@@ -231,6 +231,7 @@ class Recovery(Machines):
         self.gate(33)
         for side, home in (near, self.home(0)), (far, old_home):
             self.wait_for("step 33 in both stores", lambda: reaches(side, home, 33), every=0.5)
+        self.wait_for("the checkpoints", lambda: reaches(near, self.home(0), 30, "checkpoint"), every=0.5)
         files = {path: path.read_bytes() for i in range(3) for path in self.folder(i).glob("cluster/ps-*/fit/gen-*-20.*.db")}
         self.forget_steps()
         ip(far, "link set wire up")
