@@ -62,7 +62,9 @@ type Recorder struct {
 	took      Times     // durations of rounds
 	timeline  uint64    // the current timeline
 	speed     speed
-	rated     time.Time // when a rate was last written
+	began     mark                      // the start of the timeline; zero if an earlier coordinator has started it
+	progress  func(steps uint64) uint64 // converts protocol steps to updates or rounds
+	rated     time.Time                 // when a rate was last written
 	dir       string
 	failing   map[*os.File]bool // whether the latest write to each file has failed
 
@@ -85,6 +87,7 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	}
 	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
 	m.failing = map[*os.File]bool{}
+	m.progress = p.Progress
 	m.bundle = max(1, p.Bundle)
 	m.last.Job, m.last.State, m.last.Steps = p.Job, watch.Waiting, p.Steps*m.stride
 	return m
@@ -164,6 +167,7 @@ func (m *Recorder) Decided(d *ledger.Decision) {
 	if d.Kind == ledger.Begin && d.Timeline != m.timeline {
 		m.timeline = d.Timeline
 		m.losing.Back()
+		m.began = mark{time.Now(), m.progress(d.Step)}
 	}
 	if d.Kind == ledger.Lead || d.Kind == ledger.Begin && d.Timeline > 1 { // another failover may follow soon
 		m.unkept, m.kept = true, time.Time{}
@@ -257,6 +261,9 @@ func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 		m.rated = now
 		m.metricLocked(step, "steps_per_second", m.now.rate)
 	}
+	if m.now.ended {
+		m.rateShortRunLocked(step)
+	}
 	if timeline == was.timeline && step > was.step {
 		made := step - was.step
 		m.now.made += made
@@ -266,6 +273,15 @@ func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 		m.round = now
 	} else if timeline != was.timeline {
 		m.round = now
+	}
+}
+
+// rateShortRunLocked records the mean rate of a timeline that has ended at step before any rate was measured. Shards
+// report their progress only periodically, so a short run may seem to make all its steps at once.
+func (m *Recorder) rateShortRunLocked(step uint64) {
+	if m.rated.Before(m.began.at) && step > m.began.step {
+		m.rated = time.Now()
+		m.metricLocked(step, "steps_per_second", float64(step-m.began.step)/m.rated.Sub(m.began.at).Seconds())
 	}
 }
 
@@ -283,6 +299,9 @@ func (m *Recorder) uploads(s *watch.Status) int {
 func (m *Recorder) SetStatus(s watch.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if s.Ended() { // A reader of this status may stop the server before the next call of Progress.
+		m.rateShortRunLocked(s.Step)
+	}
 	s.StepsPerSec, s.Made = m.now.rate, m.now.made
 	// Each step downloads the parameters once per worker.
 	pulling := s.Live()
