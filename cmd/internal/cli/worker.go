@@ -63,8 +63,10 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	if c.Stay {
 		work = c.workAndStay
 	}
+	onWait, stopReports := reportWaits(ctx, link, c.Job)
 	res, err := work(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: c.Job, Name: name, Replace: c.Replace,
-		Logger: log, OnWait: Waiting, JoinTimeout: c.Wait, Patience: c.Patience, Trials: runner})
+		Logger: log, OnWait: onWait, JoinTimeout: c.Wait, Patience: c.Patience, Trials: runner})
+	stopReports()
 	if cerr := link.Close(); err == nil {
 		err = cerr
 	}
