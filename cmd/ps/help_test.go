@@ -59,7 +59,7 @@ func TestMainCommandsHaveExamplesThatParse(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	missing := strings.Fields("run up submit status resume model backup keys")
+	missing := strings.Fields("run up simulate submit status resume model backup keys")
 	for _, c := range kong.Must(&grammar{}).Model.Children {
 		if !slices.Contains(missing, c.Name) {
 			continue

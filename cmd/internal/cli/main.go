@@ -76,6 +76,7 @@ func Main(name, about string, grammar any, args []string) int {
 	name = shell.Base(arg0)
 	name = name[strings.LastIndexByte(name, ' ')+1:] // arg0 may be "python -m tributary".
 	p, err := kong.New(grammar, kong.Name(name), kong.Description(about), kong.Writers(Out, named{os.Stderr}), kong.DefaultEnvars("TRIBUTARY"),
+		kong.PostBuild(ignoreVariables),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Embed(&versionFlag{}), kong.Vars{"version": name + " " + version()},
 		kong.Help(printHelp), kong.DynamicCommand("help", "Explain a command.", "", &helpCmd{}),

@@ -73,6 +73,9 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if meant := c.Suggest(); meant != nil {
+			fmt.Fprintln(besides(c.Out), "warning:", c.Addressed(meant.Submitted(placed.Name)))
+		}
 		for _, text := range keptValues(rec, placed, c.Combined.Given) {
 			fmt.Fprintln(besides(c.Out), "warning:", text)
 		}

@@ -4,7 +4,6 @@ package jobflags
 import (
 	"bytes"
 	"cmp"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,24 +24,21 @@ import (
 	"tributary/worker"
 )
 
-// DigitsJob is the job file that is used when the command line names none.
-//
-//go:embed digits.yaml
-var DigitsJob []byte
-
 // Flags are the command-line arguments that select a job file and override its fields.
 type Flags struct {
-	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, the built-in digits job." placeholder:"JOB.yaml"`
-	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
-	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, a CSV, Parquet, Excel, JSON or libsvm file, or a folder of parts. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
+	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, a built-in job of the kind that --set chooses." placeholder:"JOB.yaml"`
+	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01, strategy=FedAdam or decentralized.rule=dsgd; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
+	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, a CSV, Parquet, Excel, JSON or libsvm file, or a folder of parts." placeholder:"NAME"`
+	Label string   `help:"The column to predict; short for --set data.label=…" placeholder:"COLUMN" env:"-"`
 	Print bool     `help:"Print the job with all its fields and exit."`
 
-	BuiltIn []byte `kong:"-"` // BuiltIn is the job to use without a file; nil selects the digits job.
-	Saved   bool   `kong:"-"` // Saved is true if File is the copy that an earlier run saved in its folder.
+	BuiltIn   []byte `kong:"-"` // BuiltIn is the job to use without a file; with nil, the settings select it.
+	Simulated bool   `kong:"-"` // Simulated makes the built-in job federated, unless the settings select another kind.
+	Saved     bool   `kong:"-"` // Saved is true if File is the copy that an earlier run saved in its folder.
 
 	// Load sets the following fields.
 	text        []byte
-	assignments []string          // the assignments of --data and --set, with each @FILE replaced by its content
+	assignments []string          // the assignments of --data, --label and --set, with each @FILE replaced by its content
 	Combined    *jobfile.Combined `kong:"-"`
 }
 
@@ -74,38 +70,11 @@ func (f *Flags) Load() (*job.Spec, error) {
 // LoadChecked is like [Flags.Load], but calls check instead of the standard validation, so that a command can fill in
 // missing fields before it validates the job.
 func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
-	text, name := DigitsJob, "built-in job"
-	if f.BuiltIn != nil {
-		text = f.BuiltIn
-	}
-	if f.File != "" {
-		var err error
-		if text, name, err = readJob(f.File); err == nil && len(bytes.TrimSpace(text)) == 0 {
-			err = fmt.Errorf("%s is empty: leave it out for the built-in job", name)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("job file: %w", err)
-		}
-	}
-	f.text = text
-	parse := jobfile.Parse
-	if f.Saved {
-		parse = rundir.ParseJob
-	}
-	s, err := parse(text)
+	s, name, err := f.loadBase()
 	if err != nil {
-		return nil, PrefixError(name, err)
-	}
-	if err := f.readAssignments(s); err != nil {
 		return nil, err
 	}
-	if f.File == "" && f.BuiltIn == nil {
-		policy, err := jobfile.ForWorld(f.assignments)
-		if err != nil {
-			return nil, PrefixError(name, err)
-		}
-		s = cmp.Or(policy, s)
-	}
+	text := f.text
 	if f.File == "" || f.Saved {
 		text = nil // The values of a built-in or saved job do not count as given by the user.
 	}
@@ -141,8 +110,44 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	return s, nil
 }
 
-// readAssignments collects the assignments that --data and --set make to the job s.
-func (f *Flags) readAssignments(s *job.Spec) error {
+// loadBase collects the assignments, and returns the job that they apply to and its name in messages.
+func (f *Flags) loadBase() (s *job.Spec, name string, err error) {
+	if f.File != "" {
+		if s, name, err = f.parseFile(); err != nil {
+			return nil, "", f.explainDataFile(err)
+		}
+		return s, name, f.readAssignments(s.Data)
+	}
+	if err := f.readAssignments(job.Data{}); err != nil {
+		return nil, "", err
+	}
+	name = "built-in job"
+	if s, err = f.builtIn(); err != nil {
+		return nil, "", PrefixError(name, err)
+	}
+	return s, name, nil
+}
+
+// parseFile returns the job in File, and the file's name in messages.
+func (f *Flags) parseFile() (s *job.Spec, name string, err error) {
+	if f.text, name, err = readJob(f.File); err == nil && len(bytes.TrimSpace(f.text)) == 0 {
+		err = fmt.Errorf("%s is empty: leave it out for the built-in job", name)
+	}
+	if err != nil {
+		return nil, "", fmt.Errorf("job file: %w", err)
+	}
+	parse := jobfile.Parse
+	if f.Saved {
+		parse = rundir.ParseJob
+	}
+	if s, err = parse(f.text); err != nil {
+		return nil, "", PrefixError(name, err)
+	}
+	return s, name, nil
+}
+
+// readAssignments collects the assignments that --data, --label and --set make to a job with the data old.
+func (f *Flags) readAssignments(old job.Data) error {
 	f.assignments = nil
 	if f.Data != "" {
 		data, err := dataSets(rundir.ExpandHome(f.Data))
@@ -152,10 +157,13 @@ func (f *Flags) readAssignments(s *job.Spec) error {
 		if f.File == "" { // The built-in job's name would be wrong for other data, so derive one from --data.
 			data = append(data, "name="+strconv.Quote(nameFrom(f.Data)))
 		}
-		if s.Data.Path != "" && data[0] != "data.name="+s.Data.Name {
+		if old.Path != "" && data[0] != "data.name="+old.Name {
 			f.assignments = []string{"data.path="} // The job file's path belongs to another data set or format, so it is cleared.
 		}
 		f.assignments = append(f.assignments, data...)
+	}
+	if f.Label != "" {
+		f.assignments = append(f.assignments, "data.label="+strconv.Quote(f.Label))
 	}
 	var errs []error
 	for _, set := range f.Set {

@@ -23,6 +23,9 @@ func (c *TuneCmd) loadCommandSearch() (*job.Spec, error) {
 	if c.Data != "" {
 		return nil, errors.New("--data is for built-in models: put the file among the arguments of the command")
 	}
+	if c.Label != "" {
+		return nil, errors.New("--label is for built-in models: put the column among the arguments of the command")
+	}
 	c.BuiltIn = fmt.Appendf(nil, commandJob, min(4, runtime.NumCPU()))
 	s, err := c.LoadChecked(func(*job.Spec) error { return nil })
 	if err != nil {

@@ -25,9 +25,10 @@ type Model struct {
 	Params   []float32
 	Step     uint64
 	Timeline uint64
-	Measures []measure.Value // the main metric first; empty unless the model was evaluated
-	Privacy  *privacy.Report // nil unless the job is private
-	Rows     []int64         // the number of rows of each embedding table; only [Export] sets it
+	Measures []measure.Value  // the main metric first; empty unless the model was evaluated
+	Baseline *rundir.Baseline // nil unless a classifier was evaluated
+	Privacy  *privacy.Report  // nil unless the job is private
+	Rows     []int64          // the number of rows of each embedding table; only [Export] sets it
 
 	digest string
 }
@@ -57,7 +58,9 @@ func FetchWithProgress(ctx context.Context, link *cli.Link, p *plan.Pipeline, ta
 func evaluated(snap *client.Snapshot, p *plan.Pipeline, task *worker.Task) (_ *Model, err error) {
 	o := &Model{Pipeline: p, Params: snap.Params, Step: snap.Step, Timeline: snap.Timeline, Privacy: snap.Privacy}
 	if task != nil && !task.Spec.IsSearch() { // The parameters of a search hold its results, not a model.
-		o.Measures, err = task.Outcome(snap.Params)
+		if o.Measures, err = task.Outcome(snap.Params); err == nil {
+			o.Baseline, err = BaselineOf(task, snap.Params, o.Measures)
+		}
 	}
 	return o, err
 }
@@ -138,7 +141,7 @@ func MeasuresLine(all []measure.Value, of string) string {
 func (o *Model) SaveSummary(path string, s *watch.Status, took time.Duration) error {
 	return rundir.SaveJSON(path, rundir.Summary{
 		Job: s.Job, State: s.State, Step: o.Step, Steps: s.Steps, Timeline: o.Timeline, Numerics: o.Pipeline.Spec.Numerics(),
-		Digest: o.Digest(), Measures: o.Measures, Classified: rundir.ClassifierMeasures(o.Measures),
+		Digest: o.Digest(), Measures: o.Measures, Classified: rundir.ClassifierMeasures(o.Measures), Baseline: o.Baseline,
 		Seconds: took.Seconds(), Parameters: o.Pipeline.Layout.P, Seed: o.Pipeline.Spec.Seed, Privacy: o.Privacy,
 	})
 }

@@ -22,6 +22,7 @@ type Simulation struct {
 	Params   []float32
 	Last     *watch.Round // the last complete round
 	Measures []measure.Value
+	Baseline *Baseline
 	Took     time.Duration
 	Ended    bool // true if the run is complete, even if a user's hook ended it before its last round
 	// Interrupted is true if the run has to resume, even if only the evaluation of its last round is missing.
@@ -37,7 +38,7 @@ func SaveSimulation(dir string, r Simulation) (Summary, error) {
 	spec := r.Record.Spec
 	s := Summary{
 		Job: spec.Name, State: watch.Finished, Step: r.Last.Round, Steps: spec.StepCount(),
-		Timeline: 1, Numerics: spec.Numerics(), Digest: checkpoint.Digest(r.Params), Measures: r.Measures,
+		Timeline: 1, Numerics: spec.Numerics(), Digest: checkpoint.Digest(r.Params), Measures: r.Measures, Baseline: r.Baseline,
 		Classified: ClassifierMeasures(r.Measures), Seconds: r.Took.Seconds(), Parameters: r.Layout.P, Seed: spec.Seed, Privacy: r.Last.Privacy,
 	}
 	if s.Step < s.Steps && !r.Ended || r.Interrupted {

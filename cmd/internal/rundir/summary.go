@@ -22,9 +22,10 @@ type Summary struct {
 	// Measures holds the model's evaluation, with the main metric first.
 	Measures []measure.Value `json:"measures,omitempty"`
 	*Classified
-	Seconds    float64 `json:"seconds"`
-	Parameters int     `json:"parameters"`
-	Seed       uint64  `json:"seed"`
+	Baseline   *Baseline `json:"baseline,omitempty"`
+	Seconds    float64   `json:"seconds"`
+	Parameters int       `json:"parameters"`
+	Seed       uint64    `json:"seed"`
 	// Privacy is the differential privacy guarantee, or nil if the job is not private.
 	Privacy *privacy.Report `json:"privacy,omitempty"`
 	// Extensible says that the [StateFile] has the final state of a finished study, which can therefore get more rounds.

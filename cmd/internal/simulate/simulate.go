@@ -4,7 +4,6 @@ package simulate
 import (
 	"bytes"
 	"context"
-	_ "embed"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/curves"
@@ -26,22 +26,30 @@ import (
 	"tributary/worker"
 )
 
-//go:embed federated.yaml
-var federatedJob []byte
-
 // compared lists the strategies that the built-in example compares.
 var compared = []string{"FedAvg", "FedYogi"}
 
 // Cmd is the command `simulate`, which runs a federated or decentralized job in this process.
 type Cmd struct {
-	File   string   `arg:"" optional:"" help:"Job file (YAML) with a section federated, decentralized or learners; without one, a built-in job with two strategies." placeholder:"JOB.yaml"`
-	Set    []string `help:"Change a field, as in --set strategy=FedAdam; may be repeated." sep:"none" placeholder:"KEY=VALUE"`
-	Dir    string   `help:"Folder for what the run writes (default: runs/NAME-TIME)." type:"path" placeholder:"DIR"`
-	Seeds  int      `help:"Run the job with this many seeds and summarise the results." default:"1"`
-	Resume string   `help:"Resume the run in this folder; the result is the same as without the interruption." type:"path" placeholder:"FOLDER"`
-	Replay string   `help:"Replay the participants of each round from this decisions.jsonl, and compare the parameters with those of the run that wrote it." type:"path" placeholder:"FILE"`
-	Cores  int      `help:"Clients trained in parallel; does not change the result (default: all cores)." placeholder:"N"`
-	Plain  bool     `help:"Plain lines instead of a progress bar, also on a terminal."`
+	jobflags.Flags
+	Dir    string `help:"Folder for what the run writes (default: runs/NAME-TIME)." type:"path" placeholder:"DIR"`
+	Seeds  int    `help:"Run the job with this many seeds and summarise the results." default:"1"`
+	Resume string `help:"Resume the run in this folder; the result is the same as without the interruption." type:"path" placeholder:"FOLDER"`
+	Replay string `help:"Replay the participants of each round from this decisions.jsonl, and compare the parameters with those of the run that wrote it." type:"path" placeholder:"FILE"`
+	Cores  int    `help:"Clients trained in parallel; does not change the result (default: all cores)." placeholder:"N"`
+	Plain  bool   `help:"Plain lines instead of a progress bar, also on a terminal."`
+}
+
+// FlagsWithoutVariables lists the job flags that are not read from the environment. Users set TRIBUTARY_DATA for other
+// commands, and it must not change their simulations.
+func (*Cmd) FlagsWithoutVariables() []string { return []string{"data", "print"} }
+
+// Help returns the examples that the command's help shows.
+func (*Cmd) Help() string {
+	return `Without a job file or a strategy, it compares FedAvg and FedYogi. Examples:
+
+  tributary simulate --data my.csv --label class --set strategy=FedAdam
+  tributary simulate --set decentralized.rule=dsgd`
 }
 
 // simulated holds the state of one simulated job. The command runs several if it compares strategies or seeds.
@@ -59,9 +67,19 @@ type simulated struct {
 // Run simulates the job or, without a job file, the built-in job with each of two strategies. A signal ends the
 // simulation after the current round, and all completed rounds are saved.
 func (c *Cmd) Run(ctx context.Context) error {
+	if c.Print && c.Resume == "" {
+		spec, err := c.load()
+		if err != nil {
+			return err
+		}
+		return jobflags.Print(spec)
+	}
 	runs, err := c.runs()
 	if err != nil {
 		return err
+	}
+	if meant := c.Suggest(); meant != nil {
+		fmt.Fprintf(cli.Out, "warning        %s\n", meant.Local())
 	}
 	if c.Resume != "" {
 		leave, err := rundir.EnterWorkdir(runs[0].dir, runs[0].spec)
@@ -277,15 +295,22 @@ func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took 
 	if err != nil {
 		return err
 	}
+	baseline, err := results.BaselineOf(r.task, w, measures)
+	if err != nil {
+		return err
+	}
 	rec, err := r.task.Record()
 	if err != nil {
 		return err
 	}
-	if r.Summary, err = rundir.SaveSimulation(r.dir, rundir.Simulation{Record: rec, Layout: l, Params: w, Last: last, Measures: measures, Took: took}); err != nil {
+	if r.Summary, err = rundir.SaveSimulation(r.dir, rundir.Simulation{Record: rec, Layout: l, Params: w, Last: last, Measures: measures, Baseline: baseline, Took: took}); err != nil {
 		return err
 	}
 	fmt.Printf("%s after %d of %d rounds in %.1f s\n", r.State, last.Round, r.spec.StepCount(), took.Seconds())
 	fmt.Println(results.MeasuresLine(measures, r.task.Tried()))
+	for _, line := range baseline.Lines() {
+		fmt.Println(line)
+	}
 	if last.Apart != nil {
 		fmt.Printf("worst node     %.2f %% (consensus distance %.4f)\n", 100*last.Worst, last.Distance)
 	}

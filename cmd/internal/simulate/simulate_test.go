@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/jobflags"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/up"
@@ -20,7 +21,7 @@ import (
 func TestSimulateSeeds(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	short := []string{"federated.rounds=3", "federated.clients=10"}
-	if err := (&Cmd{Set: short, Dir: dir, Seeds: 3, Plain: true}).Run(t.Context()); err != nil {
+	if err := (&Cmd{Flags: jobflags.Flags{Set: short}, Dir: dir, Seeds: 3, Plain: true}).Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	sum := func() (s results.SeedStats) {
@@ -58,8 +59,9 @@ func TestSimulateSeeds(t *testing.T) {
 
 // Variants that --set makes equal run once, under the name of the resulting strategy.
 func TestSimulateVariants(t *testing.T) {
-	for set, want := range map[string]string{"seed=2": "FedAvg FedYogi", "strategy=FedAdam": "FedAdam", "optimizer.rule=sgd": "FedAvg sgd", "optimizer.rule=lion": "lion"} {
-		runs, err := (&Cmd{Set: []string{set}, Seeds: 1, Dir: t.TempDir()}).runs()
+	for set, want := range map[string]string{"seed=2": "FedAvg FedYogi", "strategy=FedAdam": "FedAdam", "optimizer.rule=sgd": "FedAvg sgd", "optimizer.rule=lion": "lion",
+		"decentralized.rule=dsgd": "dsgd"} {
+		runs, err := (&Cmd{Flags: jobflags.Flags{Set: []string{set}}, Seeds: 1, Dir: t.TempDir()}).runs()
 		if err != nil {
 			t.Errorf("--set %s: %v", set, err)
 		}
@@ -98,13 +100,13 @@ func TestSimulateMistakes(t *testing.T) {
 		want string
 	}{
 		{Cmd{Seeds: 1, Resume: of("log.jsonl")}, "is a run of tributary up: resume with tributary up --resume"},
-		{Cmd{Seeds: 1, Replay: "nowhere.jsonl", File: job("federated: {rounds: 2}")}, "--replay: stat nowhere.jsonl: no such file"},
+		{Cmd{Seeds: 1, Replay: "nowhere.jsonl", Flags: jobflags.Flags{File: job("federated: {rounds: 2}")}}, "--replay: stat nowhere.jsonl: no such file"},
 		{Cmd{}, "--seeds: got 0, want 1 or more"},
 		{Cmd{Seeds: 1, Replay: "decisions.jsonl"}, "--replay is for one federated job"},
-		{Cmd{Seeds: 1, Replay: "decisions.jsonl", File: job("decentralized: {rounds: 2}")}, "--replay is for one federated job"},
+		{Cmd{Seeds: 1, Replay: "decisions.jsonl", Flags: jobflags.Flags{File: job("decentralized: {rounds: 2}")}}, "--replay is for one federated job"},
 		{Cmd{Seeds: 2, Resume: dir}, "--resume takes everything from its folder"},
 		{Cmd{Seeds: 1, Resume: dir}, "no such file"},
-		{Cmd{Seeds: 1, File: job("name: plain")}, "has no clients: want a section federated"},
+		{Cmd{Seeds: 1, Flags: jobflags.Flags{File: job("name: plain")}}, "has no clients: want a section federated"},
 	} {
 		if err := x.c.Run(t.Context()); err == nil || !strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %v, want one line with %q", err, x.want)

@@ -41,8 +41,8 @@ func (u *Runner) restoreOutdated(ctx context.Context, a authority.Authority) err
 
 // resume resumes the run in a folder. A finished run stays unchanged, unless --set makes it longer.
 func (c *Cmd) resume(ctx context.Context) error {
-	if c.File != "" || c.Data != "" || c.Dir != "" || c.Seeds > 1 {
-		return errors.New("--resume takes the job from its folder: leave out the job file, --data, --dir and --seeds")
+	if c.File != "" || c.Data != "" || c.Label != "" || c.Dir != "" || c.Seeds > 1 {
+		return errors.New("--resume takes the job from its folder: leave out the job file, --data, --label, --dir and --seeds")
 	}
 	if rundir.Exists(filepath.Join(c.Resume, watch.RoundsFile)) && !rundir.Exists(filepath.Join(c.Resume, rundir.LogFile)) {
 		return fmt.Errorf("--resume: %s is a simulation: resume with tributary simulate --resume %s", c.Resume, shell.Quote(c.Resume))

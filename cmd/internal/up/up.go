@@ -69,6 +69,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	if c.Print {
 		return c.PrintSubmitted(spec)
 	}
+	if meant := c.Suggest(); meant != nil {
+		fmt.Fprintln(cli.Out, "warning:", meant.Local())
+	}
 	if c.Seeds > 1 {
 		return c.repeat(ctx, spec)
 	}
@@ -382,5 +385,6 @@ func (*Cmd) Help() string {
 	return `Examples:
 
   tributary up --web
-  tributary up --data my.csv --set steps=2000`
+  tributary up --data my.csv --set steps=2000
+  tributary up --data my.csv --label class --set strategy=FedAdam`
 }

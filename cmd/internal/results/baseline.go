@@ -1,0 +1,45 @@
+package results
+
+import (
+	"slices"
+	"strconv"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/measure"
+	"tributary/train"
+	"tributary/worker"
+)
+
+// BaselineOf returns the baseline for the model with the given parameters and final measures. It returns nil unless
+// the main measure is a classifier's accuracy.
+func BaselineOf(task *worker.Task, params []float32, measures []measure.Value) (*rundir.Baseline, error) {
+	if len(measures) == 0 || measures[0].Measure != measure.Accuracy || task.World != nil || task.Test.N == 0 {
+		return nil, nil
+	}
+	model, err := task.NewModel()
+	if err != nil {
+		return nil, err
+	}
+	test, classes := task.Test, task.Test.Classes
+	scores := make([]float32, test.N*classes)
+	model.Scores(params, test.X, test.N, scores)
+	labelled, predicted := make([]int, classes), make([]int, classes)
+	for i, label := range test.Y {
+		class, _ := train.Likeliest(scores[i*classes : (i+1)*classes])
+		predicted[class]++
+		labelled[label]++
+	}
+	most := slices.Max(labelled)
+	b := &rundir.Baseline{Class: className(task, slices.Index(labelled, most)), Share: float64(most) / float64(test.N)}
+	if class := slices.Index(predicted, test.N); class >= 0 && test.N > 1 {
+		b.OnlyPrediction = new(className(task, class))
+	}
+	return b, nil
+}
+
+func className(task *worker.Task, class int) string {
+	if task.Schema != nil && class < len(task.Schema.Classes) {
+		return task.Schema.Classes[class]
+	}
+	return strconv.Itoa(class)
+}
