@@ -21,7 +21,7 @@ from own_nodes import LARGE, RING, digest, heavy_node, momentum_node
 from test_creds import SecureCluster
 from test_simulate import InFolder
 from test_simulated_clients import bits, warnings
-from tributary._federated import plain_values
+from tributary._base import plain_values
 
 
 def decoded(data):

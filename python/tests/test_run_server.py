@@ -18,7 +18,8 @@ import numpy as np
 import tributary
 from cluster import HANG_SECONDS, PS, PYTHONPATH, Cluster, long, until
 from sites import Regression
-from tributary._federated import attachments, lanes, plain_values
+from tributary._base import plain_values
+from tributary._federated import attachments, lanes
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]

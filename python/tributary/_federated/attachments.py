@@ -10,9 +10,9 @@ from typing import Any, Sequence, Union
 
 import numpy as np
 
+from .._base import plain_values
 from ..errors import Invalid
 from ..worker import Worker
-from . import plain_values
 from .client_arrays import Arrays, as_arrays, check_finite
 from .hooks import ClientResult
 

@@ -4,8 +4,8 @@ from typing import Any, Mapping
 
 import numpy as np
 
+from .._base import plain_values
 from ..errors import Invalid
-from . import plain_values
 
 Encoded = dict[str, bytes]  # the bulk values of one client's config, by key
 

@@ -8,9 +8,9 @@ import os
 
 import numpy as np
 
+from .._base import plain_values
 from ..errors import Invalid
 from ..worker import Worker
-from . import plain_values
 from .state_files import CallState
 
 
