@@ -33,6 +33,12 @@ func PeerSubject(job, worker, from string) string {
 	return "tb." + job + ".peer." + worker + "." + from
 }
 
+// BoardSubject returns the subject on which the script from shares the results of evaluations with a reader. Pass "*" to
+// match every sender.
+func BoardSubject(job, submission, reader, from string) string {
+	return "tb." + job + ".board." + submission + "." + reader + "." + from
+}
+
 // ParamsSubject returns the subject on which shards broadcast parameters to all workers.
 func ParamsSubject(job string) string { return "tb." + job + ".params" }
 

@@ -48,10 +48,11 @@ func permissions(role credentials.Role) jwt.Permissions {
 	return p
 }
 
-// toWorkers reports whether workers receive a route's messages: its subject names a worker, or only the job.
+// toWorkers reports whether workers receive a route's messages: its subject names a worker, a reader, or only the job.
 func toWorkers(r comm.Route) bool {
 	tokens := strings.Split(r.Subject, ".")
-	return slices.Contains(tokens, "WORKER") || !slices.ContainsFunc(tokens, func(t string) bool { return isPlaceholder(t) && t != "JOB" })
+	return slices.Contains(tokens, "WORKER") || slices.Contains(tokens, "READER") ||
+		!slices.ContainsFunc(tokens, func(t string) bool { return isPlaceholder(t) && t != "JOB" })
 }
 
 func isPlaceholder(token string) bool { return token[0] <= 'Z' }

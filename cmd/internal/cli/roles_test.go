@@ -39,6 +39,8 @@ var workerRights = map[string]rights{
 	"tb.JOB.servers.FROM":           {},
 	"tb.JOB.files.NODE.FROM":        {},
 	"tb.JOB.stream.SHARD.NODE.FROM": {},
+
+	"tb.JOB.board.SUBMISSION.READER.FROM": {publish: true, subscribe: true},
 }
 
 // attempt is one use of a subject.

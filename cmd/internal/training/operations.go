@@ -27,6 +27,11 @@ func (s *Session) operations() attach.Operations {
 		"experiment": attach.Ask(s.jobs.compareExperiment, cluster),
 		"arguments":  attach.Ask(s.jobs.swapArguments, cluster),
 
+		// The results of evaluations that the scripts of a job share.
+		"board": attach.Do(s.board.open, cluster),
+		"post":  attach.Do(s.board.post, s.board.needsBoard),
+		"posts": attach.Ask(s.board.posts, s.board.needsBoard),
+
 		// A training step.
 		"pull":     attach.Ask(s.loop.pull, joined),
 		"push":     attach.Ask(s.loop.push, joined),

@@ -38,9 +38,9 @@ func TestAdmit(t *testing.T) {
 		want    string
 	}{
 		{"offline", Options{Offline: true}, nil, true, "version"},
-		{"before open", Options{}, nil, true, "arguments awaited delete describe experiment follow load lookup open stop version watch"},
-		{"after open", Options{}, &client.Worker{}, false, ""},
-		{"a worker's file", workerFile, &client.Worker{}, false, "delete finish stop"},
+		{"before open", Options{}, nil, true, "arguments awaited board delete describe experiment follow load lookup open stop version watch"},
+		{"after open", Options{}, &client.Worker{}, false, "post posts"},
+		{"a worker's file", workerFile, &client.Worker{}, false, "delete finish post posts stop"},
 	} {
 		s := unconnected(c.options)
 		s.worker = c.worker

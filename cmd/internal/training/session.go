@@ -49,6 +49,7 @@ func Serve(ctx context.Context, conn *attach.Conn, o Options) error {
 type Session struct {
 	*member
 	jobs       *jobs
+	board      *boardState
 	submitter  *submitter
 	membership *membership
 	follower   *follower
@@ -71,6 +72,7 @@ func NewSession(conn *attach.Conn, o Options) *Session {
 	s := &Session{
 		member:     m,
 		jobs:       &jobs{core},
+		board:      &boardState{Core: core},
 		submitter:  &submitter{core},
 		membership: &membership{member: m},
 		follower:   &follower{member: m},
