@@ -12,13 +12,16 @@ torch.manual_seed(0)
 inputs = torch.randn(4200, 20)
 labels = (inputs[:, :5].sum(1) > 0).long()
 dataset = torch.utils.data.TensorDataset(inputs[:3200], labels[:3200])
+held_out = torch.utils.data.TensorDataset(inputs[3200:], labels[3200:])
+validation = torch.utils.data.DataLoader(held_out, batch_size=100)
 model = torch.nn.Linear(20, 2)
 
 
 @torch.no_grad()
-def validate() -> float:
-    """Returns the accuracy on the examples that are held out."""
-    return (model(inputs[3200:]).argmax(1) == labels[3200:]).float().mean().item()
+def count_correct(batch: list[torch.Tensor]) -> int:
+    """Returns the number of examples in a batch that the model classifies correctly."""
+    x, y = batch
+    return int((model(x).argmax(1) == y).sum())
 
 
 loader = torch.utils.data.DataLoader(dataset, batch_size=32, shuffle=True)
@@ -29,5 +32,6 @@ for epoch in range(args.epochs):
         opt.zero_grad()
         loss.backward()
         opt.step()
-    print(f"epoch {epoch}: accuracy {validate():.3f}")
+    accuracy = sum(map(count_correct, validation)) / len(held_out)
+    print(f"epoch {epoch}: accuracy {accuracy:.3f}")
 torch.save(model.state_dict(), "model.pt")

@@ -31,7 +31,8 @@ def is_not_progress(record):
     """Prints what a process says after it has waited for a while, and keeps that out of the log. Whether these messages
     come depends on the machine's load, so a test that counts warnings would fail by chance."""
     slow_broker = record.getMessage().startswith("waiting for a broker") and "i/o timeout" in record.getMessage()
-    if slow_broker or record.msg == "%s (for %.0f s)" or "waiting for the leading process" in record.msg:
+    slow_evaluation = "steps have waited for evaluation" in record.msg or "evaluated %d of" in record.msg
+    if slow_broker or slow_evaluation or record.msg == "%s (for %.0f s)" or "waiting for the leading process" in record.msg:
         print(record.getMessage(), file=sys.stderr)
         return False
     return True

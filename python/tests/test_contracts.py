@@ -21,6 +21,8 @@ TORCH = [
     ("1.13", "torch.optim.lr_scheduler", "", "_LRScheduler"),
     ("1.13", "torch.optim.lr_scheduler", "SequentialLR", "_schedulers"),
     ("1.13", "torch.cuda.amp", "GradScaler", "_enabled _per_optimizer_states"),
+    ("1.13", "torch.nn", "Module", "_call_impl"),
+    ("1.13", "torch.nn.modules.module", "", "_global_forward_hooks _global_forward_pre_hooks"),
     ("2.6", "torch.optim.optimizer", "", "_global_optimizer_pre_hooks"),
     ("2.6", "torch.optim", "Optimizer", "_optimizer_step_pre_hooks"),
     ("2.6", "torch.nn", "Module", "_compiled_call_impl"),
@@ -104,4 +106,5 @@ class Lightning(unittest.TestCase):
         trainer = self.trainer()
         files = [inspect.getfile(type(x)) for x in (trainer, trainer.strategy, trainer.fit_loop, trainer.fit_loop.epoch_loop)]
         own = {"_batch", "_run"}  # The classes of the adapter have members of these names too.
-        self.assertEqual(unlisted(tributary.lightning, files, tributary.lightning._contract.CONTRACT) - own, set())
+        contracts = tributary.lightning._contract
+        self.assertEqual(unlisted(tributary.lightning, files, contracts.CONTRACT, contracts.EVALUATION) - own, set())

@@ -15,7 +15,13 @@ T = TypeVar("T")
 
 
 def adopt(
-    trainer: T, job: Optional[str] = None, *, ranks: Optional[int] = None, seed: Optional[int] = None, **options: Any
+    trainer: T,
+    job: Optional[str] = None,
+    *,
+    ranks: Optional[int] = None,
+    seed: Optional[int] = None,
+    divide_evaluation: bool = False,
+    **options: Any,
 ) -> T:
     """Modifies a Lightning `Trainer` so that `trainer.fit` trains through Tributary, and returns the trainer.
 
@@ -31,6 +37,8 @@ def adopt(
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
         seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
             `seed_everything`.
+        divide_evaluation: Whether the processes [divide the batches](evaluation.md) of validation and test. Otherwise
+            each computes all of them.
         **options: Further arguments of `wrap`.
     """
     if not hasattr(trainer, "fit_loop") or isinstance(trainer, type):
@@ -42,5 +50,7 @@ def adopt(
         raise Invalid(
             f"adopt() takes no {name}=: the job's length, clipping and schedule are those of the Trainer and its module"
         )
-    Fit(trainer, job_name(job), ranks, seed, options)
+    fit = Fit(trainer, job_name(job), ranks, seed, options)
+    if divide_evaluation:
+        fit.divide_evaluation()
     return trainer

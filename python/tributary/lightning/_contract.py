@@ -41,6 +41,27 @@ CONTRACT = Contract(
         "loggers.utilities": ("_log_hyperparams",),
     },
 )
+EVALUATION = Contract(
+    "divide_evaluation",
+    oldest=CONTRACT.oldest,
+    newest=CONTRACT.newest,
+    names={
+        "test_loop": (
+            "_build_kwargs",
+            "_build_step_args_from_hook_kwargs",
+            "_combined_loader",
+            "_evaluation_step",
+            "_is_sequential",
+            "max_batches",
+            "num_dataloaders",
+            "reset",
+        ),
+        "LightningModule": ("_current_fx_name", "_on_before_batch_transfer"),
+        "CombinedLoader": ("_flattened",),
+        "Metric": ("_computed", "_defaults", "_forward_cache", "_reductions", "_update_count", "metric_state"),
+        "MetricCollection": ("_enable_compute_groups", "_groups_checked"),
+    },
+)
 
 
 def package_of(trainer: Any) -> str:
@@ -58,3 +79,11 @@ def check_lightning(trainer: Any) -> None:
     CONTRACT.check(
         package.partition(".")[0], {**classes, "loggers.utilities": sys.modules.get(f"{package}.loggers.utilities")}
     )
+
+
+def check_evaluation(trainer: Any) -> None:
+    """As `check_lightning`, for the names that a divided evaluation needs."""
+    package, metrics = sys.modules[package_of(trainer)], sys.modules["torchmetrics"]
+    owners = (package.LightningModule, package.utilities.CombinedLoader, metrics.Metric, metrics.MetricCollection)
+    classes = {"test_loop": type(trainer.test_loop), **{cls.__name__: cls for cls in owners}}
+    EVALUATION.check(package.__name__.partition(".")[0], classes)

@@ -13,6 +13,7 @@ from .check import Check
 from .coarse_state import CoarseState
 from .conversions import Conversions
 from .drill import Drill
+from .evaluation_waits import EvaluationWaits
 from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
 from .habits import Habits, UnseededUnits
@@ -39,6 +40,7 @@ class LoopChecks(Check):
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
         self.streams = CoarseState(member, description)
+        self.waits = EvaluationWaits(member, tensors)
         self._checks = [
             EarlierStart(member, description, tensors),
             SharedGPU(member),
@@ -58,6 +60,7 @@ class LoopChecks(Check):
             Outsiders(member, tensors.all),
             LateGradients(member, description, tensors.all),
             self.recipe,
+            self.waits,
         ]
         for event in EVENTS:
             setattr(self, event, _to_all(self._checks, event))

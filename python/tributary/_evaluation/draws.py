@@ -1,0 +1,139 @@
+"""Notices that code draws random numbers, and undoes that."""
+
+import collections
+import functools
+import random
+import types
+from typing import Any, Iterator, Sequence
+
+import numpy as np
+import torch
+
+from .._base.inspection import attributes_of, operands_in
+from .._base.script_files import is_library, is_pythons
+from ..seeds import seed_all
+
+GENERATORS = (torch.Generator, random.Random, np.random.RandomState, np.random.Generator)
+GLOBAL = (torch.default_generator, getattr(random.random, "__self__"), getattr(np.random.rand, "__self__"))
+SEARCHED = 5000  # objects in which generators are looked for, the nearest first
+LONGEST = 50  # A longer container holds data.
+METHODS = ("__call__", "__getitem__", "__getitems__", "forward")
+
+
+def _get_state(generator: Any) -> Any:
+    if isinstance(generator, np.random.Generator):
+        return generator.bit_generator.state
+    return generator.getstate() if isinstance(generator, random.Random) else generator.get_state()
+
+
+def _set_state(generator: Any, state: Any) -> None:
+    if isinstance(generator, np.random.Generator):
+        generator.bit_generator.state = state
+    elif isinstance(generator, random.Random):
+        generator.setstate(state)
+    else:
+        generator.set_state(state)
+
+
+def _comparable(state: Any) -> Any:
+    if isinstance(state, (torch.Tensor, np.ndarray)):
+        return np.asarray(state).tobytes()
+    if isinstance(state, dict):
+        return [_comparable(x) for x in state.values()]
+    return [_comparable(x) for x in state] if isinstance(state, tuple) and len(state) < LONGEST else state
+
+
+class States:
+    """The states that some generators have when this object is made."""
+
+    def __init__(self, generators: Sequence[Any]) -> None:
+        self._states = [(g, _get_state(g)) for g in generators if g is not torch]
+        self.values = [_comparable(state) for _, state in self._states]
+
+    def have_changed(self) -> bool:
+        """Reports whether a generator has drawn, or was seeded."""
+        return States([g for g, _ in self._states]).values != self.values
+
+    def restore(self) -> None:
+        """Gives the generators these states again."""
+        for generator, state in self._states:
+            _set_state(generator, state)
+
+
+def global_states(of_torch: Sequence[Any] = GLOBAL[:1]) -> States:
+    """Returns the states of the global generators of Python, numpy and torch's devices."""
+    return States([*of_torch, *GLOBAL[1:]])
+
+
+def has_drawn_since_seeding() -> bool:
+    """Reports whether a global generator of the CPU has drawn since `seed_all`, and repeats that call."""
+    states = global_states()
+    seed_all(torch.initial_seed())
+    return states.have_changed()
+
+
+def _held_by(x: Any) -> Iterator[Any]:
+    """Yields the objects that an object holds, or that the code of a script's function names."""
+    kind = type(x)
+    if issubclass(kind, (list, tuple, dict)):
+        if len(x) <= LONGEST:
+            yield from dict.values(x) if isinstance(x, dict) else x
+    elif kind is functools.partial:
+        yield from (x.func, x.args, x.keywords)
+    elif kind is types.MethodType:
+        yield from (x.__func__, x.__self__)
+    elif kind is types.FunctionType:
+        yield from x.__closure__ or ()
+        if not is_library(x.__module__ or "") and not is_pythons(x.__code__.co_filename):
+            yield from map(x.__globals__.get, sorted(operands_in(x.__code__, "LOAD_GLOBAL")))
+    elif kind is types.CellType:
+        try:
+            yield x.cell_contents
+        except ValueError:  # The variable has no value yet.
+            pass
+    elif not issubclass(kind, (type, types.ModuleType, torch.Tensor)) and kind.__module__ != "logging":
+        yield from list(attributes_of(x).values())
+        yield from (getattr(kind, name, None) for name in METHODS)
+
+
+def _is_empty(x: Any) -> bool:
+    return x is None or type(x) in (bool, int, float, str) or type(x) in (dict, collections.OrderedDict, set) and not x
+
+
+def _reachable(roots: Sequence[Any]) -> list[Any]:
+    found = list(roots)
+    seen = set(map(id, (*found, *GLOBAL)))
+    for x in found:
+        if len(found) > SEARCHED:
+            break
+        for held in _held_by(x):
+            if not _is_empty(held) and id(held) not in seen:
+                seen.add(id(held))
+                found.append(held)
+    return found
+
+
+def _is_generator(x: object) -> bool:
+    return issubclass(type(x), GENERATORS) and type(x) is not random.SystemRandom
+
+
+class OwnGenerators(States):
+    """The states of the generators that some objects hold, such as that of a collator with a seed."""
+
+    def __init__(self, *roots: Any) -> None:
+        found = _reachable(roots)
+        super().__init__(list(filter(_is_generator, found)))
+        # A collator of transformers makes its generator for its first batch.
+        holders = (attributes_of(x) for x in found if not issubclass(type(x), (type, types.ModuleType)))
+        self._unset = [(fields, name) for fields in holders for name, x in list(fields.items()) if x is None]
+
+    def _made(self) -> list[tuple[dict, str]]:
+        return [(fields, name) for fields, name in self._unset if _is_generator(fields.get(name))]
+
+    def have_changed(self) -> bool:
+        return super().have_changed() or bool(self._made())
+
+    def restore(self) -> None:
+        super().restore()
+        for fields, name in self._made():
+            fields[name] = None

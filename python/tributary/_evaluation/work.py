@@ -1,0 +1,160 @@
+"""Computes single batches of an evaluation, and makes sure that their results do not depend on the process."""
+
+import dataclasses
+import hashlib
+import itertools
+from typing import Any, Callable, Iterator, Optional, Sequence
+
+import torch
+from torch.nn.parameter import UninitializedBuffer, UninitializedParameter
+
+from .._checks.checksums import checksum_of, checksum_of_whole
+from ..seeds import generators, seed_all, seed_of
+from . import reader, results
+from .draws import OwnGenerators, global_states
+from .effects import Appended, Snapshot, append, forward_hook_of_script, name_of
+from .undivided import Undivided
+
+LAZY = (UninitializedBuffer, UninitializedParameter)
+ASK = "to divide it anyway, set trainer.divide_evaluation = True"
+OWN_GENERATOR = "it draws from a generator of its own: draw from the global one of torch, numpy or random"
+
+
+@dataclasses.dataclass
+class Evaluation:
+    """Stands for `[function(i, batch) for i, batch in enumerate(loader)]`."""
+
+    function: Callable[[int, Any], Any]
+    loader: Any
+    model: torch.nn.Module
+    name: object = None  # plain values that tell it from other evaluations
+    limit: Optional[int] = None  # the most batches
+    asked: bool = True  # whether the script has asked to divide it
+    needs: bool = True  # False if this process only helps
+    owner: object = None  # the trainer or module whose method is the step
+    ignored: Sequence[object] = ()  # objects in the owner whose changes do not count
+
+
+def digest(*parts: object) -> str:
+    """Returns a name for some plain values."""
+    return hashlib.sha256(ascii(parts).encode()).hexdigest()[:32]
+
+
+def _weights_of(model: torch.nn.Module) -> list[torch.Tensor]:
+    """Returns the dense parameters and buffers, without caches, which may differ between processes."""
+    buffers = (
+        t
+        for m in model.modules()
+        for name, t in m.named_buffers(recurse=False)
+        if name not in m._non_persistent_buffers_set
+    )
+    tensors = (t.data for t in (*model.parameters(), *buffers) if not isinstance(t, LAZY))
+    dense = (t for t in tensors if type(t) is torch.Tensor and t.layout == torch.strided)
+    return [t for t in dense if not t.is_meta and not t.is_quantized]
+
+
+class Work:
+    """One process's part in an evaluation. Its methods raise `Undivided`, after which `undo` leaves no trace of it.
+
+    Every caller computes batch 0. So if the script has asked, that batch may change anything, such as a cache.
+
+    Attributes:
+        count: The number of batches.
+        dropped: An attribute of the model whose changes were undone.
+    """
+
+    def __init__(self, evaluation: Evaluation, seed: int) -> None:
+        self._evaluation = evaluation
+        self._seed = seed
+        self._loader = loader = reader.as_loader(evaluation.loader)
+        if not evaluation.asked and (hook := forward_hook_of_script(evaluation.model)):
+            raise Undivided(f"it runs the forward hook {hook}: {ASK}")
+        self.count = 0
+        self.dropped = ""
+        self._weights = _weights_of(evaluation.model)
+        self._generators = generators({t.device for t in self._weights})
+        self._global = global_states(self._generators)
+        self._of_data = OwnGenerators(loader.collate_fn, loader.dataset, loader.batch_sampler)
+        self._roots = {"self": evaluation.owner, "model": evaluation.model}
+        self._ignored = (*evaluation.ignored, loader.dataset, loader.collate_fn)
+        self._initial = self._settled = Snapshot(self._roots, self._ignored)
+        self._of_model = OwnGenerators()
+        self._reader = reader.kept.get(loader) or reader.Reader(loader)
+
+    def describe(self) -> str:
+        """Reads batch 0, and returns a digest of the weights and the data."""
+        evaluation = self._evaluation
+        seed_all(seed_of("evaluated order", self._seed))
+        seeded = global_states()
+        batches = itertools.islice(self._loader.batch_sampler, evaluation.limit)
+        order = [batch.tolist() if torch.is_tensor(batch) else list(batch) for batch in batches]
+        self._check_draws(seeded.have_changed(), own=False)
+        if not order:
+            raise Undivided("it has no batch")
+        self.count = len(order)
+        self._reader.begin(order, self._seed)
+        self._first = self._read(1)
+        self._of_model = OwnGenerators(evaluation.model, evaluation.function)
+        sums = [checksum_of_whole(t) for t in self._weights]
+        return digest(order, checksum_of(self._first), [int(x) for x in sums], evaluation.model.training)
+
+    def compute(self, batch: int, plan: int) -> tuple[Any, Appended]:
+        """Returns the result of the lowest batch of a plan, and the items that it has appended to lists."""
+        data = self._read(plan) if batch else self._first
+        self._first = None
+        seed_all(seed_of("evaluation", self._seed, batch), self._generators)
+        seeded = global_states(self._generators)
+        result = self._evaluation.function(batch, data)
+        self._check_draws(seeded.have_changed(), self._of_model.have_changed())
+        return result, self._take_effects(batch)
+
+    def _read(self, plan: int) -> Any:
+        read = self._reader.read(plan)
+        self._check_draws(read.drew_global, read.drew_own)
+        return read.batch
+
+    def _check_draws(self, drew_global: bool, own: bool) -> None:
+        if own:
+            raise Undivided(OWN_GENERATOR)
+        if drew_global and not self._evaluation.asked:
+            raise Undivided(f"it draws random numbers, and would get other ones: {ASK}")
+
+    def _take_effects(self, batch: int) -> Appended:
+        asked = self._evaluation.asked
+        appended = self._settled.take_appended(new_lists=batch > 0) if asked else []
+        if asked and batch == 0:
+            self._settled = Snapshot(self._roots, self._ignored)
+            return appended
+        changes = self._settled.changes()
+        for path in changes:
+            if path[0] == "self" or "_buffers" in path:
+                raise Undivided(f"it changes {name_of(path)}: use eval() mode, and collect values in a list instead")
+            if not asked:
+                raise Undivided(f"it changes {name_of(path)}: {ASK}")
+        if changes:
+            self.dropped = name_of(changes[0])
+            self._settled.restore()
+        return appended
+
+    def undo(self) -> None:
+        """Restores the model, the owner and all generators."""
+        self._initial.restore()
+        self._of_model.restore()
+        self._of_data.restore()
+        self._global.restore()
+
+    def finish(self) -> None:
+        """Leaves the generators as an undivided evaluation without random numbers does."""
+        self._global.restore()
+        reader.finish(self._loader, self._reader)
+
+    def replay(self, encoded: dict[int, bytes]) -> Iterator:
+        """Returns the results in order. Each reaches its device, and appends its items, only when it is taken."""
+        return _replay(encoded, self._roots, self._weights[-1].device if self._weights else torch.device("cpu"))
+
+
+def _replay(encoded: dict[int, bytes], roots: dict, device: torch.device) -> Iterator:
+    for batch in range(len(encoded)):
+        result, appended = results.decode(encoded.pop(batch), device)
+        append(roots, appended)
+        yield result
