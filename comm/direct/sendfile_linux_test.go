@@ -76,7 +76,7 @@ func TestStripesSendFile(t *testing.T) {
 		near, far = append(near, newSocket(withProgress(out))), append(far, newSocket(withProgress(in)))
 	}
 	from, to := newStripedConn(near), newStripedConn(far)
-	from.pace.fast = true
+	from.pace.fast.Store(true)
 	defer from.Close()
 	defer to.Close()
 	payload, got := file.Bytes[8:][:3*fileBytes], make([]byte, 3*fileBytes)

@@ -248,7 +248,7 @@ func (c *stripedConn) cut(bufs net.Buffers) (turns []turn) {
 
 // headerFor returns the header of a stripe of n bytes.
 func (c *stripedConn) headerFor(n int) uint32 {
-	if c.out.sockets <= fewSockets && !c.pace.fast {
+	if !c.pace.fast.Load() {
 		return uint32(n) | uncut
 	}
 	return uint32(n)

@@ -42,6 +42,7 @@ func TestStripedConn(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { c.Close() })
+			c.link.nc.(*stripedConn).pace.fast.Store(true)
 			return c
 		}
 		return connect(8), connect(3)
@@ -51,6 +52,7 @@ func TestStripedConn(t *testing.T) {
 // Both ends derive the pieces, so these must never change.
 func TestPiecesOfStripes(t *testing.T) {
 	c := &stripedConn{out: cutter{sockets: 4}}
+	c.pace.fast.Store(true)
 	for _, x := range []struct {
 		lengths []int
 		want    string // each turn's socket and bytes
@@ -75,12 +77,21 @@ func TestPiecesOfStripes(t *testing.T) {
 	}
 }
 
-func TestFewSocketsShareOnlyFastStreams(t *testing.T) {
+func TestOnlyFastStreamsSpread(t *testing.T) {
 	chunk := randomBytes(1 << 20)
-	for interval, want := range map[time.Duration]int{5 * time.Millisecond: 1, 3 * time.Millisecond: 3} {
+	for _, c := range []struct {
+		sockets  int
+		interval time.Duration
+		want     int
+	}{
+		{8, 90 * time.Millisecond, 1},
+		{8, 80 * time.Millisecond, 8},
+		{3, 90 * time.Millisecond, 1},
+		{3, 80 * time.Millisecond, 3},
+	} {
 		bubble.Test(t, func(t *testing.T) {
 			var near, far []*socket
-			for range 3 {
+			for range c.sockets {
 				a, b := net.Pipe()
 				near = append(near, newSocket(withProgress(a)))
 				far = append(far, newSocket(withProgress(b)))
@@ -95,13 +106,13 @@ func TestFewSocketsShareOnlyFastStreams(t *testing.T) {
 			}()
 			got := make([]byte, len(chunk))
 			for i := range 30 {
-				<-time.After(interval)
+				<-time.After(c.interval)
 				if _, err := io.ReadFull(to, got); err != nil || !bytes.Equal(got, chunk) {
 					t.Fatalf("chunk %d has not arrived whole: %v", i, err)
 				}
 			}
-			if to.in.pieces != want {
-				t.Errorf("with 1 MiB every %v, the last stripe has %d pieces, want %d", interval, to.in.pieces, want)
+			if to.in.pieces != c.want {
+				t.Errorf("with 1 MiB every %v, the last stripe has %d pieces, want %d", c.interval, to.in.pieces, c.want)
 			}
 		})
 	}
@@ -111,9 +122,9 @@ func TestOneLongWriteShowsThePace(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		for n, want := range map[int]bool{240e6: false, 260e6: true} {
 			var m paceMeter
-			m.count(n, time.Now().Add(-time.Second))
-			if m.fast != want {
-				t.Errorf("after %d bytes in a second, fast is %v", n, m.fast)
+			m.count(n, time.Now().Add(-20*time.Second))
+			if m.fast.Load() != want {
+				t.Errorf("after %d bytes in 20 s, fast is %v", n, !want)
 			}
 		}
 	})
@@ -208,6 +219,7 @@ func (r *stripeRig) connect(carry uplink) *stripedConn {
 		}
 	}
 	c := newStripedConn(sockets)
+	c.pace.fast.Store(true)
 	r.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Time{})
 	go io.Copy(io.Discard, c)

@@ -81,7 +81,8 @@ EXTERNAL = {"rule": "external", "settings": {"checkpoint": {"every": 100}}}
 ONE_PEER = {"decentralized": {"rule": "atc", "topology": "one_peer", "nodes": 4, "rounds": 1000}}
 BFLOAT16 = Setting(4, 2, computes=True, bfloat16=True)
 UNTIMED = {"bfloat16": True, "settings": EXTERNAL["settings"]}
-LIMITED = Setting(2, 1, mbit=100, connection_mbit=20)
+# As in clouds, the limit is above the 100 Mbit/s from which a connection uses several sockets.
+LIMITED = Setting(2, 1, mbit=600, parameters=16 << 20, connection_mbit=120)
 ONE_REPLICA = ("--replicas", "1")
 TRUSTED = (*ONE_REPLICA, "--trusted-network")
 NO_CHECKPOINTS = {"settings": EXTERNAL["settings"]}
@@ -107,6 +108,8 @@ ROWS = {
     "limit:trusted": Row(LIMITED, options=NO_CHECKPOINTS, flags=TRUSTED),
     "limit:trusted-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=TRUSTED),
     "limit:replicas": Row(dataclasses.replace(LIMITED, machines=3), options={**ADAMW, **NO_CHECKPOINTS}),
+    # These connections can reach the rate for several sockets, although one socket each would fill the links.
+    "500mbit": Row(Setting(4, 1, mbit=500, parameters=32 << 20), options=NO_CHECKPOINTS),
     "away": Row(Setting(4, 4), loses_machine=True),
     # Any 50 rounds include one commit and one checkpoint.
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
