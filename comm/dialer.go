@@ -8,11 +8,15 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"tributary/comm/credentials"
+	"tributary/internal/dialer"
 )
 
 // redialer creates the successive sockets of one NATS connection. It closes the previous socket itself, because nats.go
@@ -25,6 +29,7 @@ type redialer struct {
 	stalled atomic.Int64 // the result of [Stalled], which the watchdog updates
 	// webSocket is true if the connection uses WebSocket, and therefore the proxy of the environment.
 	webSocket bool
+	ordered   bool // a name's addresses are tried in their order, and not at random
 
 	mu          sync.Mutex
 	avoided     string    // the address of a silent broker; guarded by mu
@@ -35,7 +40,7 @@ type redialer struct {
 
 // Dial closes the previous connection and opens a new one for the NATS client. If d.find is set, it supplies the
 // address.
-func (d *redialer) Dial(network, address string) (net.Conn, error) {
+func (d *redialer) Dial(_, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
 	d.dialing.Store(true)
@@ -55,15 +60,59 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 		}
 	}
 	if d.avoids(address) {
-		return nil, fmt.Errorf("the broker at %s was silent a moment ago", address)
+		return nil, silentError(address)
 	}
-	conn, err := d.open(ctx, network, address)
+	s, err := d.open(address)
 	if err != nil {
 		return nil, err
 	}
-	s := newSocket(conn, address)
 	d.current.Store(s)
 	return s, nil
+}
+
+func silentError(address string) error {
+	return fmt.Errorf("the broker at %s was silent a moment ago", address)
+}
+
+// open returns a TCP connection to address, or a tunnel to it if a proxy applies.
+func (d *redialer) open(address string) (*socket, error) {
+	if d.webSocket {
+		if proxy, err := WebSocketProxy(address); err != nil {
+			return nil, err
+		} else if proxy != nil {
+			return openTunnel(proxy, address)
+		}
+	}
+	conn, err := dialer.Dialer{Timeout: dialTimeout, Choose: d.choose}.Dial(context.Background(), address)
+	if err != nil {
+		return nil, err
+	}
+	if host, _, _ := net.SplitHostPort(address); d.find == nil && net.ParseIP(host) == nil {
+		address = conn.RemoteAddr().String() // A name may stand for several brokers.
+	}
+	return newSocket(conn, address), nil
+}
+
+// choose spreads clients over the brokers that share a name, and leaves out one that was silent.
+func (d *redialer) choose(addresses []string) ([]string, error) {
+	usable := slices.DeleteFunc(slices.Clone(addresses), d.avoids)
+	if len(usable) == 0 {
+		return nil, silentError(strings.Join(addresses, ", "))
+	}
+	if !d.ordered {
+		rand.Shuffle(len(usable), func(i, j int) { usable[i], usable[j] = usable[j], usable[i] })
+	}
+	return usable, nil
+}
+
+// withOwnLookups leaves names to a redialer, because nats.go would wait for the name servers in every attempt. It must
+// follow all options that set a dialer.
+func withOwnLookups(o *nats.Options) error {
+	if d, ours := o.CustomDialer.(*redialer); ours {
+		o.SkipHostLookup = true
+		d.ordered = o.NoRandomize
+	}
+	return nil
 }
 
 // maxBackoff is the longest pause between two connection attempts. It is below refusalGap.
@@ -132,12 +181,12 @@ func resolve(ctx context.Context, broker string) (addresses []string) {
 	if err != nil {
 		return nil
 	}
-	hosts, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
+	hosts, err := dialer.Lookup(ctx, u.Hostname())
 	if err != nil {
 		return []string{u.Host}
 	}
 	for _, host := range hosts {
-		addresses = append(addresses, net.JoinHostPort(host, u.Port()))
+		addresses = append(addresses, net.JoinHostPort(host.String(), u.Port()))
 	}
 	return addresses
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -114,13 +113,14 @@ const greetingWait = time.Second
 // within the time left. After a timeout only every fourth attempt tests for TLS, because that costs the broker another
 // connection. earlier is the number of all earlier attempts.
 func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int, left time.Duration) (*nats.Conn, error) {
-	dialer, patience := &redialer{find: o.Find}, max(dialTimeout, min(dialTimeout<<min(timeouts, 3), left))
-	opts := slices.Concat(ConnOptions(o.Name), []nats.Option{nats.Timeout(patience)}, dialer.options(url), o.Extra)
+	dialer := &redialer{find: o.Find, webSocket: credentials.IsWebSocket(url)}
+	patience := max(dialTimeout, min(dialTimeout<<min(timeouts, 3), left))
+	opts := slices.Concat(ConnOptions(o.Name), []nats.Option{nats.Timeout(patience), nats.SetCustomDialer(dialer)}, o.Extra)
 	if o.Find != nil {
-		opts = append(opts, nats.SetCustomDialer(dialer), nats.SkipHostLookup(), nats.IgnoreDiscoveredServers())
+		opts = append(opts, nats.SetCustomDialer(dialer), nats.IgnoreDiscoveredServers())
 		dialer.prefers.Store(earlier == 0) // The preferred broker may be down, so later attempts take any.
 	}
-	opts = append(opts, withoutFixedTimeouts)
+	opts = append(opts, withOwnLookups, withoutFixedTimeouts)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	testsTLS := timeouts == 0 || earlier%4 == 0
@@ -137,10 +137,8 @@ func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int
 		return nc, nil
 	}
 	s := dialer.current.Load()
-	if s != nil && dialer.webSocket {
-		if proxy, _ := WebSocketProxy(s.address); proxy != nil {
-			return nil, err // The test for TLS would bypass the proxy.
-		}
+	if s != nil && s.proxied {
+		return nil, err // The test for TLS would bypass the proxy.
 	}
 	if errors.Is(context.Cause(ctx), errWantsTLS) || s != nil && strings.HasPrefix(url, "ws://") && explain(err, "", nil) == nil && expectsTLS(ctx, s.address) {
 		return nil, errWantsTLS
@@ -150,7 +148,9 @@ func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int
 
 // expectsTLS reports whether the port at address answers a TLS handshake with a certificate.
 func expectsTLS(ctx context.Context, address string) bool {
-	conn, err := (&tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}}).DialContext(ctx, "tcp", address)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := dialTLS(ctx, address)
 	if err == nil {
 		conn.Close()
 	}

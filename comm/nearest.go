@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/dialer"
 )
 
 // Leaving a silent broker takes seconds, in which a job waits for the client. So a client prefers the broker on its own
@@ -28,12 +29,12 @@ const lookupTimeout = 500 * time.Millisecond
 type machine struct {
 	name      string
 	addresses []netip.Addr
-	lookup    func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	lookup    func(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
 // thisMachine describes the computer of this process. What the system does not tell stays empty.
 func thisMachine() machine {
-	m := machine{lookup: net.DefaultResolver.LookupNetIP}
+	m := machine{lookup: dialer.Lookup}
 	m.name, _ = os.Hostname()
 	addresses, _ := net.InterfaceAddrs()
 	for _, a := range addresses {
@@ -77,7 +78,7 @@ func (m machine) rank(ctx context.Context, broker string) uint64 {
 
 // has reports whether host is a name or an address of the machine.
 func (m machine) has(ctx context.Context, host string) bool {
-	addresses, _ := m.lookup(ctx, "ip", host) // A proxy may know a name that does not resolve here.
+	addresses, _ := m.lookup(ctx, host) // A proxy may know a name that does not resolve here.
 	return slices.ContainsFunc(addresses, func(a netip.Addr) bool {
 		return a.IsLoopback() || slices.Contains(m.addresses, a.Unmap())
 	})

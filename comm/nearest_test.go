@@ -11,7 +11,7 @@ import (
 
 // machineAt returns a machine with one address, on which the names a, b and c are 192.0.2.1 to 192.0.2.3.
 func machineAt(name, address string) machine {
-	lookup := func(_ context.Context, _, host string) ([]netip.Addr, error) {
+	lookup := func(_ context.Context, host string) ([]netip.Addr, error) {
 		if i := slices.Index([]string{"a", "b", "c"}, host); i >= 0 {
 			host = fmt.Sprint("::ffff:192.0.2.", i+1)
 		}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"tributary/comm/credentials"
+	"tributary/internal/dialer"
 )
 
 // WebSocketProxy returns the HTTP proxy through which a WebSocket connection reaches the broker at HOST:PORT, or nil. It
@@ -35,36 +36,31 @@ func WebSocketProxy(address string) (*url.URL, error) {
 }
 
 // ProxyOptions returns the NATS options with which a connection to urls follows [WebSocketProxy]. [DialNATS] needs none.
-func ProxyOptions(urls string) []nats.Option { return (&redialer{}).options(urls) }
-
-// options returns the NATS options that make d the dialer of a connection to urls.
-func (d *redialer) options(urls string) []nats.Option {
-	opts := []nats.Option{nats.SetCustomDialer(d)}
-	if d.webSocket = credentials.IsWebSocket(urls); d.webSocket && httpproxy.FromEnvironment().HTTPSProxy != "" {
-		opts = append(opts, nats.SkipHostLookup()) // Only the proxy may be able to resolve the name.
-	}
-	return opts
+func ProxyOptions(urls string) []nats.Option {
+	return []nats.Option{nats.SetCustomDialer(&redialer{webSocket: credentials.IsWebSocket(urls)}), withOwnLookups}
 }
 
-// open returns a TCP connection to address, or a tunnel to it if a proxy applies.
-func (d *redialer) open(ctx context.Context, network, address string) (net.Conn, error) {
-	if d.webSocket {
-		if proxy, err := WebSocketProxy(address); err != nil {
-			return nil, err
-		} else if proxy != nil {
-			return Tunnel(ctx, proxy, address)
-		}
+// openTunnel is like [Tunnel] with the timeout of a dial, which begins once the proxy's address is known.
+func openTunnel(proxy *url.URL, address string) (*socket, error) {
+	dialer.Lookup(context.Background(), proxy.Hostname()) // Tunnel reports an error.
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	defer cancel()
+	conn, err := Tunnel(ctx, proxy, address)
+	if err != nil {
+		return nil, err
 	}
-	return new(net.Dialer).DialContext(ctx, network, address)
+	s := newSocket(conn, address)
+	s.proxied = true
+	return s, nil
 }
 
 // Tunnel asks an HTTP proxy to connect to address. The deadline of ctx limits the exchange with the proxy.
 func Tunnel(ctx context.Context, proxy *url.URL, address string) (net.Conn, error) {
-	dial := new(net.Dialer).DialContext
+	dial := dialer.Dialer{}.Dial
 	if proxy.Scheme == "https" {
-		dial = new(tls.Dialer).DialContext
+		dial = dialTLS
 	}
-	conn, err := dial(ctx, "tcp", proxy.Host)
+	conn, err := dial(ctx, proxy.Host)
 	if err == nil {
 		if err = requestTunnel(ctx, conn, proxy.User, address); err == nil {
 			return conn, nil
@@ -73,6 +69,21 @@ func Tunnel(ctx context.Context, proxy *url.URL, address string) (net.Conn, erro
 	}
 	// The cause is not wrapped, because nats.go replaces a refused connection by an error that names no address.
 	return nil, fmt.Errorf("the proxy %s of HTTPS_PROXY opens no connection to %s: %v", proxy.Host, address, err)
+}
+
+// dialTLS connects to HOST:PORT with TLS, and trusts the system's certificate authorities.
+func dialTLS(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := dialer.Dialer{}.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(address) // A malformed address has failed already.
+	secure := tls.Client(conn, &tls.Config{ServerName: host})
+	if err := secure.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secure, nil
 }
 
 func requestTunnel(ctx context.Context, conn net.Conn, user *url.Userinfo, address string) error {

@@ -10,6 +10,7 @@ import (
 type socket struct {
 	net.Conn
 	address  string // as it was dialled
+	proxied  bool   // it is a tunnel through an HTTP proxy
 	received atomic.Uint64
 	written  atomic.Uint64
 	writing  atomic.Bool // a call of Write has not returned

@@ -3,7 +3,6 @@ package comm
 import (
 	"context"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm/credentials"
+	"tributary/internal/dialer"
 )
 
 // The connection moves away from a silent broker after probeAfter + greetingGrace, plus at most one watchEvery.
@@ -169,7 +169,7 @@ func (w *watchdog) check(ctx context.Context, s *socket, received uint64) bool {
 
 // greets reports whether the broker at an address sends its greeting on a new connection before ctx ends.
 func (w *watchdog) greets(ctx context.Context, address string) bool {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := dialer.Dialer{}.Dial(ctx, address)
 	if err != nil {
 		return false
 	}

@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"tributary/internal/dialer"
 )
 
 const (
@@ -104,7 +106,7 @@ func countListening(routes []string) int {
 	var dials sync.WaitGroup
 	for _, route := range routes {
 		dials.Go(func() {
-			if c, err := net.DialTimeout("tcp", route, routeWait); err == nil {
+			if c, err := (dialer.Dialer{Timeout: routeWait}).Dial(context.Background(), route); err == nil {
 				c.Close()
 				count.Add(1)
 			}

@@ -2,8 +2,9 @@ package direct
 
 import (
 	"context"
-	"net"
 	"strings"
+
+	"tributary/internal/dialer"
 )
 
 // Probe checks over TCP that the endpoint with the address addr, a result of [Endpoint.Address], answers there with the
@@ -11,7 +12,7 @@ import (
 func Probe(ctx context.Context, addr string) (secure bool, err error) {
 	hostPort, rest, _ := strings.Cut(addr, " ")
 	id, certificate, _ := strings.Cut(rest, " ")
-	nc, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", hostPort)
+	nc, err := dialer.Dialer{Timeout: dialTimeout}.Dial(ctx, hostPort)
 	if err != nil {
 		return false, err
 	}

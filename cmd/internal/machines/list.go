@@ -13,11 +13,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
 	"tributary/cmd/internal/cli"
+	"tributary/internal/dialer"
 	"tributary/watch"
 )
 
@@ -149,10 +152,7 @@ type Identity struct {
 func ThisMachine(ctx context.Context) Identity {
 	hostname, _ := os.Hostname()
 	id := Identity{Hostname: strings.ToLower(hostname), Resolve: func(name string) []netip.Addr {
-		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
-		for i := range found {
-			found[i] = found[i].Unmap()
-		}
+		found, _ := dialer.Lookup(ctx, name)
 		return found
 	}}
 	addresses, _ := net.InterfaceAddrs()
@@ -162,6 +162,28 @@ func ThisMachine(ctx context.Context) Identity {
 		}
 	}
 	return id
+}
+
+// lookupsAtOnce is the number of names that are resolved concurrently. Each takes seconds if a name server is down.
+const lookupsAtOnce = 32
+
+// resolveAll returns the addresses of each name.
+func (id Identity) resolveAll(names []string) map[string][]netip.Addr {
+	addresses := map[string][]netip.Addr{}
+	var mu sync.Mutex
+	var lookups errgroup.Group
+	lookups.SetLimit(lookupsAtOnce)
+	for _, name := range names {
+		lookups.Go(func() error {
+			found := id.Resolve(name)
+			mu.Lock()
+			defer mu.Unlock()
+			addresses[name] = found
+			return nil
+		})
+	}
+	lookups.Wait() // No lookup returns an error.
+	return addresses
 }
 
 func (id Identity) has(ip netip.Addr) bool {
@@ -180,7 +202,8 @@ func (l List) Find(id Identity, host string) (place int, listen string, err erro
 	}
 	places := l.where(func(entry string) bool { return entry == name || strings.HasPrefix(name, entry+".") })
 	if len(places) == 0 {
-		places = l.where(func(entry string) bool { return slices.ContainsFunc(id.Resolve(entry), isOwn) })
+		addresses := id.resolveAll(l)
+		places = l.where(func(entry string) bool { return slices.ContainsFunc(addresses[entry], isOwn) })
 	}
 	if len(places) == 0 { // The name of a pod resolves only some time after its start.
 		places = l.where(func(entry string) bool { return strings.HasPrefix(entry, name+".") && !numeric.MatchString(entry) })

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"tributary/internal/dialer"
 )
 
 // Network makes the connections between the launchers.
@@ -22,6 +24,5 @@ func (TCP) Listen(address string) (net.Listener, error) { return net.Listen("tcp
 
 // Dial implements [Network].
 func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout}
-	return dialer.DialContext(ctx, "tcp", address)
+	return dialer.Dialer{Timeout: dialTimeout}.Dial(ctx, address)
 }
