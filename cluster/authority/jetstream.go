@@ -120,6 +120,7 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 	if j.clustered {
 		patience = firstLookup
 	}
+	refused := refusals{clustered: j.clustered}
 	err = j.retry(ctx, func(ctx context.Context) error {
 		ctx, cancel := j.attempt(ctx)
 		defer cancel()
@@ -129,7 +130,7 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 		}
 		if err := j.attach(ctx, patience); err != nil {
 			patience = min(patience+patience/4, attemptLimit)
-			return err
+			return refused.judge(err)
 		}
 		j.checked.Store(reconnects)
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/comm"
+	"tributary/internal/quota"
 )
 
 const (
@@ -38,20 +39,24 @@ const (
 // the planned size of their cluster; with other NATS servers, create tries fewer replicas until it succeeds.
 func (j *JetStream) create(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
 	if cfg.Replicas > 0 || j.nc.ConnectedClusterName() == "" {
-		return j.js.CreateStream(ctx, cfg)
+		return j.createWithinLimits(ctx, cfg)
 	}
 	if n := comm.Brokers(j.nc); n > 0 {
 		cfg.Replicas = min(n, maxReplicas)
-		return j.js.CreateStream(ctx, cfg)
+		return j.createWithinLimits(ctx, cfg)
 	}
 	for cfg.Replicas = maxReplicas; ; cfg.Replicas-- {
-		if s, err := j.js.CreateStream(ctx, cfg); !tooFew(err) || cfg.Replicas == 1 {
+		if s, err := j.createWithinLimits(ctx, cfg); !tooFew(err) || cfg.Replicas == 1 {
 			return s, err
 		}
 	}
 }
 
+// tooFew reports whether err means that the cluster or the account does not allow that many replicas.
 func tooFew(err error) bool {
+	if errors.Is(err, quota.ErrReplicas) {
+		return true
+	}
 	var api *jetstream.APIError
 	return errors.As(err, &api) && (api.ErrorCode == codeNoPeers || api.ErrorCode == codeNotClustered)
 }
@@ -76,7 +81,8 @@ func (j *JetStream) announce(ops []Op) {
 }
 
 // poller is the [reader] for a replicated bucket. It requests one record at a time from the leader, because a consumer
-// could be placed on any replica, including one that lags or has just failed.
+// could be placed on any replica, including one that lags or has just failed. It also serves an account that allows
+// no further consumer.
 type poller struct {
 	j      *JetStream
 	filter string

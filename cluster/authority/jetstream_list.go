@@ -16,7 +16,7 @@ const readsAtOnce = 16
 
 var errNoLeader = errors.New("the store has no leader")
 
-// listByKey lists a replicated bucket: it asks the leader for the keys, and then reads each. A [poller] would follow the
+// listByKey lists without a consumer: it asks the leader for the keys, and then reads each. A [poller] would follow the
 // changes one by one, and never catch up with many servers that renew their leases.
 func (j *JetStream) listByKey(ctx context.Context, prefix string) (map[string]Entry, error) {
 	keys, err := j.keys(ctx, prefix)
@@ -63,7 +63,7 @@ func (j *JetStream) keys(ctx context.Context, prefix string) (keys []string, err
 	if err != nil {
 		return nil, err
 	}
-	if info.Cluster == nil || info.Cluster.Leader == "" { // A follower has answered, and may lag.
+	if j.replicas() > 1 && (info.Cluster == nil || info.Cluster.Leader == "") { // A follower has answered, and may lag.
 		return nil, errNoLeader
 	}
 	for subject := range info.State.Subjects {

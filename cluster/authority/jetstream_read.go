@@ -118,6 +118,9 @@ func (j *JetStream) listOnce(ctx context.Context, prefix string) (map[string]Ent
 		return j.listByKey(ctx, prefix)
 	}
 	r, err := j.openConsumer(ctx, prefix)
+	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) {
+		return j.listByKey(ctx, prefix)
+	}
 	if err != nil {
 		return nil, err
 	}

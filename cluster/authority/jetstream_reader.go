@@ -39,7 +39,9 @@ type reader interface {
 // openReader creates a reader for the keys with the given prefix, without retrying.
 func (j *JetStream) openReader(ctx context.Context, prefix string) (reader, error) {
 	if j.replicas() <= 1 {
-		return j.openConsumer(ctx, prefix)
+		if r, err := j.openConsumer(ctx, prefix); !errors.Is(err, jetstream.ErrMaximumConsumersLimit) {
+			return r, err
+		}
 	}
 	if err := j.connected(); err != nil {
 		return nil, err

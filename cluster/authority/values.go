@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"tributary/internal/quota"
 )
 
 // Values stores immutable blobs that are too large for a key. Earlier releases kept a job's initial parameters here,
@@ -47,8 +49,16 @@ const valuesTimeout = 24 * time.Hour
 
 // objects returns the NATS object store that holds the blobs, creating it if necessary.
 func (j *JetStream) objects(ctx context.Context) (jetstream.ObjectStore, error) {
-	s, err := j.js.CreateOrUpdateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: j.o.Bucket + "-values",
-		Description: "initial parameters of jobs, by their SHA-256", Storage: jetstream.FileStorage, Replicas: j.replicas()})
+	cfg := jetstream.ObjectStoreConfig{Bucket: j.o.Bucket + "-values",
+		Description: "initial parameters of jobs, by their SHA-256", Storage: jetstream.FileStorage, Replicas: j.replicas()}
+	s, err := j.js.ObjectStore(ctx, cfg.Bucket)
+	if errors.Is(err, jetstream.ErrBucketNotFound) {
+		err = quota.Create(ctx, j.js, cfg.Replicas, func(size int64) (err error) {
+			cfg.MaxBytes = size
+			s, err = j.js.CreateOrUpdateObjectStore(ctx, cfg)
+			return err
+		})
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: store of initial parameters: %w", ErrUnavailable, err)
 	}

@@ -18,6 +18,7 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/comm"
 	"tributary/comm/credentials"
+	"tributary/internal/dialer"
 )
 
 var noLog = slog.New(slog.DiscardHandler)
@@ -33,6 +34,9 @@ func (c *checker) checkGossip(ctx context.Context, r *report) []gossip.Node {
 	}
 	var members []gossip.Node
 	if err == nil {
+		for _, member := range c.Join {
+			c.lookUp(ctx, r, member, (&url.URL{Host: member}).Hostname()) // Nodes reports an error if it matters.
+		}
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		members, err = guest.Nodes(ctx)
@@ -151,6 +155,7 @@ func (c *checker) checkRoute(ctx context.Context, r *report, target, host, port 
 	}
 	var conn net.Conn
 	if err == nil {
+		c.lookUp(ctx, r, target, proxy.Hostname()) // Tunnel reports an error.
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		conn, err = comm.Tunnel(ctx, proxy, net.JoinHostPort(host, port))
@@ -164,24 +169,38 @@ func (c *checker) checkRoute(ctx context.Context, r *report, target, host, port 
 	return true
 }
 
+// lookUp returns the addresses of host, and reports a slow answer. Like the other commands, it waits as long as the
+// system's resolver does. The checks that follow use the remembered addresses.
+func (c *checker) lookUp(ctx context.Context, r *report, target, host string) (ips []string, _ error) {
+	if net.ParseIP(host) != nil {
+		return []string{host}, nil
+	}
+	began := c.now()
+	found, err := c.resolve(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	for _, ip := range found {
+		ips = append(ips, ip.String())
+	}
+	r.add(passed, "name", target, "%s is %s", host, strings.Join(ips, ", "))
+	if took := c.now().Sub(began); took >= dialer.SlowLookup {
+		r.add(warning, "name", target, "the lookup took %.0f s, which delays the start of every process; check this machine's first name server", took.Seconds())
+	}
+	return ips, nil
+}
+
 // checkPort resolves host, and reports whether the port accepts connections at one of its addresses.
 func (c *checker) checkPort(ctx context.Context, r *report, target, host, port string) bool {
-	ips := []string{host}
-	if net.ParseIP(host) == nil {
-		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-		defer cancel()
-		var err error
-		if ips, err = c.resolve(ctx, host); err != nil {
-			r.add(failure, "name", target, "%v; correct the name or this machine's DNS, or give the broker's address with --nats", err)
-			return false
-		}
-		r.add(passed, "name", target, "%s is %s", host, strings.Join(ips, ", "))
+	ips, err := c.lookUp(ctx, r, target, host)
+	if err != nil {
+		r.add(failure, "name", target, "%v; correct the name or this machine's DNS, or give the broker's address with --nats", err)
+		return false
 	}
-	var err error
 	for _, ip := range ips {
 		var conn net.Conn
 		began := time.Now()
-		if conn, err = (&net.Dialer{Timeout: c.Timeout}).DialContext(ctx, "tcp", net.JoinHostPort(ip, port)); err == nil {
+		if conn, err = (dialer.Dialer{Timeout: c.Timeout}).Dial(ctx, net.JoinHostPort(ip, port)); err == nil {
 			conn.Close() // The error is ignored, because no data are pending.
 			r.add(passed, "port", target, "connected in %.1f ms", 1000*time.Since(began).Seconds())
 			return true

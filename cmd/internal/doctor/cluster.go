@@ -49,12 +49,15 @@ func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) boo
 	case account != nil && account.API.Level < leastAPILevel:
 		r.add(failure, "jetstream", "", "NATS %s is too old for the store; upgrade it to 2.12 or later", nc.ConnectedServerVersion())
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		r.add(passed, "jetstream", "", "JetStream is enabled, and the first server will create the store")
-		r.add(warning, "servers", "", noServer, c.At())
+		if checkRoomForStore(r, account, nc.ConnectedClusterName() != "") {
+			r.add(passed, "jetstream", "", "JetStream is enabled, and the first server will create the store")
+			r.add(warning, "servers", "", noServer, c.At())
+		}
 	case err != nil:
 		r.add(failure, "jetstream", "", "the store does not answer (%v); start a majority of the brokers, or try again after their election", err)
 	default:
 		checkReady(ctx, r, nc)
+		checkUsage(r, account, stream.CachedInfo())
 		return checkReplicas(r, stream.CachedInfo())
 	}
 	return false

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
+	"net/netip"
 	"os"
 	"text/tabwriter"
 	"time"
@@ -15,6 +15,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/comm"
 	"tributary/comm/credentials"
+	"tributary/internal/dialer"
 )
 
 // Cmd is the command `doctor`.
@@ -72,13 +73,13 @@ func (r report) print(out io.Writer) error {
 type checker struct {
 	*Cmd
 	now     func() time.Time
-	resolve func(ctx context.Context, host string) ([]string, error)
+	resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 	file    *credentials.File // nil without --creds
 }
 
 // Run prints the findings, and returns an error if a check has failed.
 func (c *Cmd) Run(ctx context.Context) error {
-	r := (&checker{Cmd: c, now: time.Now, resolve: net.DefaultResolver.LookupHost}).run(ctx)
+	r := (&checker{Cmd: c, now: time.Now, resolve: dialer.Lookup}).run(ctx)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -116,6 +117,7 @@ func (c *checker) run(ctx context.Context) (r report) {
 	if c.isAdministrator(&r, conn) && c.checkStore(ctx, &r, conn) {
 		c.checkServers(ctx, &r, conn, members)
 	}
+	checkPayload(&r, comm.Raw(conn)) // By now the broker has announced the account's limit.
 	return r
 }
 

@@ -57,7 +57,7 @@ func expect(t *testing.T, r report, patterns ...string) {
 func examine(t *testing.T, c Cmd, skew time.Duration) report {
 	c.Timeout = time.Minute
 	return (&checker{Cmd: &c, now: func() time.Time { return time.Now().Add(skew) },
-		resolve: func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") }}).run(t.Context())
+		resolve: func(context.Context, string) ([]netip.Addr, error) { return nil, errors.New("no such host") }}).run(t.Context())
 }
 
 func freeAddress(t *testing.T) netip.AddrPort {
