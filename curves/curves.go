@@ -236,8 +236,6 @@ func save(path string, c io.WriterTo) (err error) {
 	if err = f.Close(); err != nil {
 		return err
 	}
-	if err = os.Chmod(f.Name(), 0o644); err != nil { // CreateTemp makes it private
-		return err
-	}
+	_ = os.Chmod(f.Name(), 0o644) // CreateTemp makes the file private, and some shared volumes refuse to change that.
 	return os.Rename(f.Name(), path)
 }

@@ -65,14 +65,18 @@ func keep(name, secret string) error {
 		return err
 	}
 	defer os.Remove(f.Name()) // The hard link made below keeps the file under its final name.
+	_ = f.Chmod(0o640)        // Some shared volumes refuse this, and the file then stays private.
 	_, err = fmt.Fprintln(f, secret)
-	if err = errors.Join(err, f.Chmod(0o640), f.Sync(), f.Close()); err != nil {
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Link(f.Name(), name); !errors.Is(err, fs.ErrExist) {
+	if os.Link(f.Name(), name) == nil {
+		return nil
+	}
+	if _, err := os.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return nil
+	return os.Rename(f.Name(), name) // The volume has no hard links.
 }
 
 func gossipKey() string {
