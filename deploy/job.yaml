@@ -5,7 +5,8 @@
 #     kubectl create secret generic train-keys --from-file=keys/broker --from-file=keys/operator.creds
 #     kubectl apply -f deploy/job.yaml
 #
-# For another number of pods, change completions, parallelism and --machines.
+# For another number of pods, change completions, parallelism and --machines. If spot nodes give a pod less time than
+# its terminationGracePeriodSeconds, lower --notice to that time.
 #
 # Three pods run the brokers, and no two of them should fail together, so the pods spread over the nodes.
 #
@@ -15,7 +16,7 @@
 #
 # What was tested: these commands ran on Kubernetes 1.34, with a numpy script and two nodes in namespaces of one machine.
 # After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
-# NOT tested: NFS, GPUs, PyTorch pods, the volume for /dev/shm, and the spreading of the pods.
+# NOT tested: NFS, GPUs, PyTorch pods, the volumes for /dev/shm and the home folder, and the spreading of the pods.
 
 apiVersion: v1
 kind: Service
@@ -29,7 +30,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: train}
 spec:
-  accessModes: [ReadWriteMany] # The file system must support locks.
+  accessModes: [ReadWriteMany] # The file system must support locks and renames, so it cannot be a mounted bucket.
   resources: {requests: {storage: 10Gi}}
 ---
 apiVersion: batch/v1
@@ -59,7 +60,7 @@ spec:
                 labelSelector:
                   matchLabels: {job-name: train}
                   matchExpressions: [{key: batch.kubernetes.io/job-completion-index, operator: In, values: ["0", "1", "2"]}]
-      terminationGracePeriodSeconds: 600 # for a step and the checkpoint of a large model
+      terminationGracePeriodSeconds: 600 # for a step and the checkpoint of a large model; --notice has the same time
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
@@ -68,14 +69,19 @@ spec:
           image: train
           imagePullPolicy: IfNotPresent
           command: [tributary]
-          args: [run, "--machines=train-0.train,train-1.train,train-2.train,train-3.train", --until-finished, --wait=5m, --dir=/data, train.py]
+          args: [run, "--machines=train-0.train,train-1.train,train-2.train,train-3.train", --until-finished, --wait=5m, --notice=600s, --dir=/data, train.py]
+          env: # The image has no account 10001. PyTorch needs a user's name, and libraries keep their caches in the home folder.
+            - {name: USER, value: train}
+            - {name: HOME, value: /home/train}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/train}
             - {name: shared-memory, mountPath: /dev/shm} # A DataLoader with num_workers needs more than the default of 64 MiB.
             - {name: keys, mountPath: /data/keys/broker}
             - {name: keys, mountPath: /data/keys/operator.creds, subPath: operator.creds}
       volumes:
         - {name: data, persistentVolumeClaim: {claimName: train}}
+        - {name: home, emptyDir: {}}
         - {name: shared-memory, emptyDir: {medium: Memory}}
         - {name: keys, secret: {secretName: train-keys, defaultMode: 0440}}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -43,6 +44,7 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	type pod struct {
 		Containers []container
+		Grace      int      `yaml:"terminationGracePeriodSeconds"`
 		Security   security `yaml:"securityContext"`
 	}
 	parse := func(args []string) *kong.Context {
@@ -73,6 +75,16 @@ func TestKubernetesManifest(t *testing.T) {
 			case c.Name == "train":
 				if !slices.Contains(c.Args, "--until-finished") {
 					t.Error("the Job would not finish after two evictions")
+				}
+				if !slices.Contains(c.Args, fmt.Sprintf("--notice=%ds", p.Grace)) {
+					t.Errorf("the launcher does not know that it has %d s after SIGTERM", p.Grace)
+				}
+				env := map[string]string{}
+				for _, variable := range c.Env {
+					env[variable.Name] = variable.Value
+				}
+				if env["USER"] == "" || !slices.Contains(c.Mounts, mount{env["HOME"]}) {
+					t.Error("PyTorch would find no user's name, or no home folder that it can write")
 				}
 			case c.Name != "worker":
 				if !slices.Contains(c.Args, "--http=0.0.0.0:9464") {
