@@ -14,9 +14,11 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"tributary/internal/quota/quotatest"
 	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
+	"tributary/watch"
 )
 
 // startStockBroker starts a stock NATS server with the configuration of docs/cluster.md, and returns it with the flags
@@ -45,6 +47,9 @@ func startStockBroker(t *testing.T) (*server.Server, []string) {
 	text := strings.NewReplacer("broker.pem", certificate, "broker.key", keyFile).Replace(string(shown))
 	options, err := server.ProcessConfigFile(file("nats.conf", []byte(text)))
 	must(err)
+	if !options.SyncAlways {
+		t.Error("with the manual's configuration, a power cut loses acknowledged writes")
+	}
 	options.Host, options.Port, options.StoreDir, options.NoSigs = "127.0.0.1", server.RANDOM_PORT, dir, true
 	broker, err := server.NewServer(options)
 	must(err)
@@ -79,4 +84,15 @@ func TestStockBrokerCarriesALargeModel(t *testing.T) {
 	if closed := broker.NumSlowConsumers(); closed > 0 {
 		t.Errorf("the broker has closed %d connections as too slow", closed)
 	}
+}
+
+// TestLimitedAccount sends chunks and checkpoints above the account's max_payload through a company's broker.
+func TestLimitedAccount(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	url := quotatest.Start(t, "jetstream {max_file: 100MB, max_bytes_required: true, max_streams: 1, max_consumers: 1}, limits {max_payload: 512KB}")
+	spec := smallJob(t, "model.hidden=[768, 768]", "chunk=262144", "workers=1", "servers=2", "steps=6", "timeouts.worker=1m")
+	r := newRigAt(t, spec, url, "--direct", "off", "--lease-ttl", "1m")
+	r.workers()
+	same(t, r.result(r.until("the job ends", (*watch.Status).Ended)), reference(t, spec))
 }

@@ -49,9 +49,9 @@ def returns(seconds: int) -> Row:
     return Row("returns", command, named(events, "stood", "exposed", "moves"), turns=3, seconds=seconds)
 
 
-def links(ours: str, baseline: str, seconds: int) -> Row:
+def links(ours: str, baseline: str, seconds: int, turns: int = 2) -> Row:
     command = f"python python/benchmarks/bench_links.py {ours} {baseline}"
-    return Row(f"links:{ours}", command, named([ours, baseline], "step"), turns=2, seconds=seconds)
+    return Row(f"links:{ours}", command, named([ours, baseline], "step"), turns, seconds)
 
 
 def steps(millions: int, workers: int, seconds: int) -> Row:
@@ -81,7 +81,7 @@ ROWS = [
     machines("overlap", "clip", turns=1, seconds=320),
     machines("external:overlap", "external:clip", turns=1, seconds=330),
     machines("one-peer", turns=1, seconds=275),
-    links("f32", "ddp", seconds=320),
+    links("f32", "ddp", seconds=320, turns=1),
     links("topk", "ddp-powersgd", seconds=120),
     links("diloco", "local-sgd", seconds=105),
     steps(1, 1, seconds=20),
