@@ -168,5 +168,6 @@ func Average(answers []Answer) (mean Answer, counted int) {
 		}
 		mean.Metrics[name] = metrics[name].mean
 	}
+	mean.Metrics = pooled(mean.Metrics)
 	return mean, loss.answers
 }
