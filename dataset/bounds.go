@@ -5,30 +5,70 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"slices"
 )
 
 // boundedColumn is a column in JSON, where a bound of 0 differs from an absent one.
 type boundedColumn struct {
 	Column
-	Min *float32 `json:"min,omitempty"`
-	Max *float32 `json:"max,omitempty"`
+	Min    *float32 `json:"min,omitempty"`
+	Max    *float32 `json:"max,omitempty"`
+	Center *float64 `json:"center,omitempty"`
+	Scale  *float64 `json:"scale,omitempty"`
 }
 
-// plainSchema is a schema without its method MarshalJSON.
+// withBounds returns c with every number that scales it.
+func withBounds(c Column, standardized bool) boundedColumn {
+	out := boundedColumn{Column: c}
+	if c.Levels == nil {
+		out.Min, out.Max = &c.Min, &c.Max
+		if standardized {
+			out.Center, out.Scale = &c.Center, &c.Scale
+		}
+	}
+	return out
+}
+
+// standardFormat replaces the format csv in the JSON of a schema that has a centre and a scale. Releases up to 0.8.0
+// would skip those fields and misread every row, but they refuse an unknown format and quote it.
+const standardFormat = "csv-since-0.9.0"
+
+// UnmarshalJSON reads what [Schema.MarshalJSON] writes. [DecodeSchema] also checks it.
+func (s *Schema) UnmarshalJSON(b []byte) error {
+	err := json.Unmarshal(b, (*plainSchema)(s))
+	if s.Format == standardFormat {
+		s.Format = "csv"
+	}
+	return err
+}
+
+// checkScales returns an error if a standardised column that is not constant lacks its scale.
+func (s *Schema) checkScales() error {
+	if (s.Standardized || s.Regression) && s.Format != "csv" {
+		return fmt.Errorf("%w: the format %q is neither standardised nor read as a regression", ErrSchema, s.Format)
+	}
+	for _, c := range s.valueColumns() {
+		if needs := c == &s.Label || s.Standardized && c.Levels == nil && c.Min < c.Max; needs && c.Scale <= 0 {
+			return fmt.Errorf(`%w: %s needs a "scale" above 0, such as its standard deviation`, ErrSchema, Printable(c.title()))
+		}
+	}
+	return nil
+}
+
+// plainSchema is a schema without its methods for JSON.
 type plainSchema Schema
 
 // MarshalJSON writes both bounds of every numeric column, so that a reader can tell when one was deleted. A schema of
 // an earlier reading omits bounds of 0, which keeps stored records and digests as they are.
 func (s Schema) MarshalJSON() ([]byte, error) {
+	if s.Standardized || s.Regression {
+		s.Format = standardFormat
+	}
 	if s.Reading < typedReading {
 		return json.Marshal(plainSchema(s))
 	}
 	columns := make([]boundedColumn, len(s.Columns))
 	for i, c := range s.Columns {
-		if columns[i].Column = c; c.Levels == nil {
-			columns[i].Min, columns[i].Max = &c.Min, &c.Max
-		}
+		columns[i] = withBounds(c, s.Standardized)
 	}
 	return json.Marshal(struct {
 		plainSchema
@@ -54,12 +94,15 @@ func ReadSchemaFile(path string) ([]byte, error) {
 		plainSchema
 		Columns []boundedColumn `json:"columns"`
 	}
-	if json.Unmarshal(b, &s) != nil || s.Format != "csv" {
+	if json.Unmarshal(b, &s) != nil || s.Format != "csv" && s.Format != standardFormat {
 		return b, nil // DecodeSchema reports what is wrong.
 	}
 	for _, c := range s.Columns {
 		if c.Levels == nil && (c.Min == nil || c.Max == nil) && (s.Reading >= typedReading || !c.omitsZero()) {
 			return nil, fmt.Errorf(`%s: %w: %s lacks "min" or "max": give the range of its values, or list its words in "levels"`, path, ErrSchema, Printable(c.title()))
+		}
+		if c.Levels == nil && s.Standardized && (c.Center == nil || c.Scale == nil) {
+			return nil, fmt.Errorf(`%s: %w: %s lacks "center" or "scale": give its mean and its standard deviation`, path, ErrSchema, Printable(c.title()))
 		}
 	}
 	return b, nil
@@ -79,38 +122,4 @@ func (c *boundedColumn) omitsZero() bool {
 		return c.Min == nil && hi > 0 // The schema in a model file has no means.
 	}
 	return lo <= c.Mean[0] && c.Mean[0] <= hi
-}
-
-// outsideRanges returns a note for each numeric column whose scaled values in d suggest another unit than the schema's.
-func (s *Schema) outsideRanges(d *Examples) (notes []string) {
-	const near, far = 0.1, 10 // These distances from the range are multiples of its width.
-	values, at := make([]float32, d.N), 0
-	for i := range s.Columns {
-		c := &s.Columns[i]
-		if at += c.width(); c.Levels != nil || c.width() > 1 || c.Min == c.Max {
-			continue
-		}
-		for row := range values {
-			values[row] = d.X[row*d.Dim+at-1]
-		}
-		slices.Sort(values)
-		text := func(x float32) string {
-			value := c.Base + float64(c.Min) + float64(x)*(float64(c.Max)-float64(c.Min))
-			if c.Written != nil && c.Written.Date != "" && c.Written.Date != timesOfDay {
-				return asTime(value).Format("2006-01-02")
-			}
-			return fmt.Sprintf("%.5g", value)
-		}
-		for _, x := range []struct {
-			name          string
-			value, margin float32
-		}{{"median", values[d.N/2], near}, {"smallest value", values[0], far}, {"largest value", values[d.N-1], far}} {
-			if x.value < -x.margin || x.value > 1+x.margin {
-				notes = append(notes, Printable(fmt.Sprintf("%s: the %s is %s, far outside the schema's range of %s to %s: check the column's unit",
-					c.title(), x.name, text(x.value), text(0), text(1))))
-				break
-			}
-		}
-	}
-	return notes
 }

@@ -37,6 +37,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	if v.rows == 0 {
 		return nil, errors.New("no rows below the header")
 	}
+	classes, labelErr := s.decideLabel(v, &verdicts[v.label])
+	out.Classes = classes
+	out.Regression = classes == nil && labelErr == nil
 	ignored, err := v.matching("data.ignore", s.Ignore)
 	if err != nil {
 		errs = append(errs, err)
@@ -61,6 +64,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			}
 		case i == v.label:
 			kind = "label"
+			if out.Regression {
+				column.Base = c.base()
+			}
 		case i == owner:
 			skip = "data.client"
 		case slices.ContainsFunc(reserved, func(n named) bool { return n.at == i }):
@@ -156,8 +162,10 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	if len(out.Columns) == 0 && len(errs) == 0 {
 		errs = append(errs, errors.New("no columns are left to learn from"))
 	}
-	if out.Classes, err = v.classes(&verdicts[v.label]); err != nil {
-		errs = append(errs, err)
+	if labelErr != nil {
+		errs = append(errs, labelErr)
+	} else {
+		sum.LabelDoubt = Printable(v.labelDoubt(out))
 	}
 	if len(errs) > 0 {
 		errs = append(errs, v.pairsError())
@@ -321,13 +329,17 @@ func (v *survey) classes(read *verdict) ([]string, error) {
 	}
 	n := len(seen)
 	if read.kind == number && (c.levels == nil || known >= 10 && (3*n > known || n > 20 && fractions)) {
-		return nil, fmt.Errorf("%s looks continuous, with %s different numbers in %d rows, and the built-in models classify: name a column of classes with data.label", title, count(n, c.levels == nil), known)
+		return nil, fmt.Errorf("%s %w, with %s different numbers in %d rows: set data.regression=true, or name a column of classes with data.label", title, errContinuous, count(n, c.levels == nil), known)
 	}
 	if c.levels == nil && c.longText {
 		return nil, fmt.Errorf("%s has text of more than %d bytes in a cell, too long for a class: name the column to predict with data.label", title, maxWord)
 	}
 	if c.levels == nil || known >= 10 && 3*n > 2*known {
-		return nil, fmt.Errorf("%s has %s different words in %d rows, too many to be classes: name the column to predict with data.label", title, count(n, c.levels == nil), known)
+		advice := "name the column to predict with data.label"
+		if c.word != "" && c.numbers+c.odd > c.strangers() {
+			advice += fmt.Sprintf(", or for a regression correct %q in line %d, which is no number", c.word, c.wordLine)
+		}
+		return nil, fmt.Errorf("%s has %s different words in %d rows, %w: %s", title, count(n, c.levels == nil), known, errManyWords, advice)
 	}
 	if n < 2 {
 		return nil, fmt.Errorf("%s has one value only: name the column to predict with data.label", title)

@@ -60,7 +60,7 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 		return nil, nil, err
 	}
 	defer r.close()
-	d := &Examples{Dim: schema.Dim(), Classes: len(schema.Classes)}
+	d := schema.newExamples("")
 	d.X, d.Y = make([]float32, v.rows*d.Dim), make([]int32, v.rows)
 	owners := map[string]int32{}
 	owner, _ := s.owner(v) // schema has reported what is wrong
@@ -98,6 +98,9 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 		if d.N == v.rows || len(cells) != len(v.columns) {
 			return nil, nil, errChanged
 		}
+		if schema.Regression && r.spell(cells, v.label) {
+			cells[v.label] = schema.Label.inNotation(cells[v.label])
+		}
 		for _, i := range asText {
 			r.spell(cells, i)
 		}
@@ -106,7 +109,7 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 			return nil, nil, errors.Join(errChanged, err)
 		}
 		label := cells[v.label]
-		switch c, ok := enc.class(label); {
+		switch c, ok := enc.unscaledLabel(label); {
 		case !ok && enc.lacks(label):
 			unlabelled++
 		case !ok:

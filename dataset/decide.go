@@ -157,11 +157,11 @@ func (v *survey) decide(i int) verdict {
 			return out
 		}
 	}
-	return v.numbersOrWords(i)
+	return v.numbersOrWords(i, i != v.label)
 }
 
-// numbersOrWords decides what column i holds if dates count as words.
-func (v *survey) numbersOrWords(i int) verdict {
+// numbersOrWords decides what column i holds if dates count as words. Without amounts, numbers with a unit are words too.
+func (v *survey) numbersOrWords(i int, amounts bool) verdict {
 	c := &v.columns[i]
 	out := verdict{kind: number, numerals: v.plain, valueRange: c.valueRange}
 	odd := c.odd > 0
@@ -173,9 +173,9 @@ func (v *survey) numbersOrWords(i int) verdict {
 		out.kind, out.made = word, c.textDecision()
 		return out
 	case c.numbers+c.odd == 0 || c.words != c.odd+c.nothing, c.nothing > 0 && c.lo == c.hi,
-		odd && (c.units || c.unit != "" && (c.numbers+c.odd != c.united || i == v.label)):
+		odd && (c.units || c.unit != "" && (c.numbers+c.odd != c.united || !amounts)):
 		out.kind = word
-		if c.commas > 0 && c.commas >= c.strangers() && v.separator == ',' && v.decimal == "" && i != v.label {
+		if c.commas > 0 && c.commas >= c.strangers() && v.separator == ',' && v.decimal == "" && amounts {
 			out.open = fmt.Sprintf("%q may be a number or a word in a table with commas between the cells: data.decimal: comma or point decides", c.word)
 		}
 		return out

@@ -124,7 +124,7 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 	}
 	if data.format == formatJSON {
 		t = objectRows(s.objects(br, g), data.keys)
-	} else if t, err = newRows(br, csvOptions{separator: separator, last: s.Label == "" || s.Label == "last", keepsCR: data.keepsCR}); err != nil {
+	} else if t, err = newRows(br, csvOptions{separator: separator, last: s.Label == "" || s.Label == "last", keepsCR: data.keepsCR, reading: s.reading()}); err != nil {
 		return nil, err
 	}
 	if len(data.numbers) > 0 {

@@ -7,17 +7,29 @@ import (
 	"strings"
 )
 
-// useGivenSchema replaces the schema that was derived from the rows of set by the one in s.SchemaFile, and reads the
-// examples again with it. Each row keeps its client and its side columns.
-func (s *Source) useGivenSchema(set *Set) error {
+// givenSchema returns the schema in s.SchemaFile, or nil if s names none.
+func (s *Source) givenSchema() (*Schema, error) {
+	if s.SchemaFile == "" {
+		return nil, nil
+	}
 	text, err := ReadSchemaFile(s.SchemaFile)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	schema, err := DecodeSchema(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w: write it with tributary data sample.csv -o schema.json", s.SchemaFile, err)
+	}
+	if s.Regression && !schema.Regression {
+		return nil, fmt.Errorf("%s has classes, and data.regression is set: write it again with tributary data --regression", s.SchemaFile)
+	}
+	return schema, nil
+}
+
+// useGivenSchema replaces the schema that was derived from the rows of set by the given one, and reads the
+// examples again with it. Each row keeps its client and its side columns.
+func (s *Source) useGivenSchema(set *Set, schema *Schema) error {
 	switch {
-	case err != nil:
-		return fmt.Errorf("%s: %w: write it with tributary data sample.csv -o schema.json", s.SchemaFile, err)
 	case s.Unlabelled || s.Lists || s.Target != "":
 		return errors.New("it describes labelled rows of one file, and this objective reads others: leave it out")
 	case schema.Format != set.Schema.Format || schema.Label.Name != set.Schema.Label.Name:

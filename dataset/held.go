@@ -14,8 +14,9 @@ func (s *Set) HoldOut(share float64, seed uint64) *Set {
 	if s.wholeBy != "" {
 		return s.divided(splitWhole(s.Train.Column(s.wholeBy).Data, share, k))
 	}
+	classes := s.Train.splitClasses()
 	quota := make([]int, s.Train.Classes)
-	for _, c := range s.Train.Y {
+	for _, c := range classes {
 		quota[c]++
 	}
 	for c, n := range quota {
@@ -25,7 +26,7 @@ func (s *Set) HoldOut(share float64, seed uint64) *Set {
 	k.Perm(order)
 	var train, held []int
 	for _, i := range order {
-		if c := s.Train.Y[i]; quota[c] > 0 {
+		if c := classes[i]; quota[c] > 0 {
 			quota[c]--
 			held = append(held, i)
 		} else {

@@ -18,16 +18,14 @@ func (s Source) Schema() (*Schema, *Summary, error) {
 		return nil, sum, s.explain(err)
 	}
 	set.Schema.Filled = set.Schema.Format == "csv"
-	set.Schema.fit(set.Train.X)
+	s.fit(set.Schema, set.Train)
 	return set.Schema, sum, sum.Doubt()
 }
 
 // NoExamples returns a data set that has the shape of s and no examples.
 func (s *Schema) NoExamples() (*Set, error) {
-	none := Examples{Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
-	train, test := none, none
 	sum, err := digest(s)
-	return &Set{Train: &train, Test: &test, Schema: s, Digest: sum}, err
+	return &Set{Train: s.newExamples(""), Test: s.newExamples(""), Schema: s, Digest: sum}, err
 }
 
 // ReadExamples reads the file of one federated client, whose columns s defines. A word that s does not list counts as a
@@ -42,7 +40,7 @@ func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err er
 	own, notes := s.withNotationOf(from)
 	strict := *own
 	strict.Filled = s.Filled && (missing == "" || missing == MissingMean)
-	d = &Examples{Name: filepath.Base(path), Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
+	d = s.newExamples(filepath.Base(path))
 	var unlabelled, unknown, incomplete int
 	var unknownLabel string
 	r, err := strict.eachRow(from, func(r *Reader, row Row, x []float32) error {
@@ -58,7 +56,7 @@ func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err er
 			return fmt.Errorf("line %d, %s: the cell is missing, or is a word that the schema lacks: correct it, or submit the job with data.missing: mean or drop",
 				row.Line, row.Missing)
 		default:
-			d.X, d.Y, d.N = append(d.X, x...), append(d.Y, int32(row.Class)), d.N+1
+			d.X, d.Y, d.N = append(d.X, x...), append(d.Y, s.label(row)), d.N+1
 		}
 		return nil
 	})
@@ -68,12 +66,16 @@ func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err er
 	if notes = slices.Concat(notes, r.Notes, r.replaced()); d.N > 0 && s.Format == "csv" {
 		notes = append(notes, s.outsideRanges(d)...)
 	}
+	valid := "one of " + list(s.Classes, 10)
+	if s.Regression {
+		valid = "a number in the schema's notation"
+	}
 	for _, left := range []struct {
 		rows int
 		why  string
 	}{
 		{unlabelled, "no label in " + s.Label.title()},
-		{unknown, fmt.Sprintf("a label such as %.40q, which is not one of %s", unknownLabel, list(s.Classes, 10))},
+		{unknown, fmt.Sprintf("a label such as %.40q, which is not %s", unknownLabel, valid)},
 		{incomplete, "missing cells"},
 	} {
 		if left.rows > 0 {

@@ -25,7 +25,7 @@ func (s *Source) named(v *survey) (out []named, errs []error) {
 			errs = append(errs, err)
 			continue
 		}
-		c, n := &v.columns[at], named{beside: Beside{Name: name, Width: 1}, at: at, read: v.numbersOrWords(at), key: v.key, words: map[string]float64{}}
+		c, n := &v.columns[at], named{beside: Beside{Name: name, Width: 1}, at: at, read: v.numbersOrWords(at, at != v.label), key: v.key, words: map[string]float64{}}
 		lacks := c.missing
 		if n.read.kind == number {
 			lacks += c.nothing

@@ -24,8 +24,7 @@ func (s *Set) SharedSchema() *Schema {
 	j := 0
 	for i := range shared.Columns {
 		for c, end := &shared.Columns[i], j+shared.Columns[i].width(); j < end; j++ {
-			lo, hi := float64(features[j].lo), float64(features[j].hi)
-			c.Mean = append(c.Mean, float32(lo+float64(sums[j]/float64(s.Train.N)*(hi-lo))))
+			c.Mean = append(c.Mean, float32(features[j].offset+float64(sums[j]/float64(s.Train.N)*features[j].unit)))
 		}
 	}
 	return &shared
@@ -88,7 +87,7 @@ func cellsAt(row []string, columns []int) []string {
 func (s *Set) trainingRows(from Source) (rows [][]string, separator rune, err error) {
 	dim := s.Train.Dim
 	r, err := s.Schema.eachRow(&from, func(r *Reader, row Row, x []float32) error {
-		if k := len(rows); k < s.Train.N && row.Missing == "" && row.Class == int(s.Train.Y[k]) && slices.Equal(x, s.Train.X[k*dim:(k+1)*dim]) {
+		if k := len(rows); k < s.Train.N && row.Missing == "" && row.Class >= 0 && s.Schema.label(row) == s.Train.Y[k] && slices.Equal(x, s.Train.X[k*dim:(k+1)*dim]) {
 			rows = append(rows, slices.Clone(r.last))
 		}
 		return nil

@@ -25,6 +25,12 @@ func DecodeSchema(b []byte) (*Schema, error) {
 	if err := json.Unmarshal(b, s); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSchema, err)
 	}
+	if s.Reading > StandardReading {
+		return nil, fmt.Errorf("%w: it has the reading %d, and this program knows up to %d: upgrade it", ErrSchema, s.Reading, StandardReading)
+	}
+	if err := s.checkScales(); err != nil {
+		return nil, err
+	}
 	dim := 0
 	for i := range s.Columns {
 		c := &s.Columns[i]
@@ -35,7 +41,7 @@ func DecodeSchema(b []byte) (*Schema, error) {
 			return nil, fmt.Errorf("%w: too many features", ErrSchema)
 		}
 	}
-	if !slices.Contains([]string{"csv", "libsvm", "images", "text"}, s.Format) || dim == 0 || len(s.Classes) == 0 || s.Label.At < 0 || s.Format == "csv" && s.Label.At >= s.Cells {
+	if !slices.Contains([]string{"csv", "libsvm", "images", "text"}, s.Format) || dim == 0 || (len(s.Classes) == 0) != s.Regression || s.Label.At < 0 || s.Format == "csv" && s.Label.At >= s.Cells {
 		return nil, fmt.Errorf("%w: %d features, %d classes, format %q", ErrSchema, dim, len(s.Classes), s.Format)
 	}
 	return s, nil
@@ -47,6 +53,8 @@ type Row struct {
 	Class   int    // index of the row's label; -1 if it is absent or was not seen in training
 	Label   string // the class as the file has it; empty if the row says none
 	Missing string // the first column without a value that the model needs
+	// Value is a continuous label in its own units. Class is 0 if the row has such a number.
+	Value float64
 }
 
 // Reader reads rows for a model whose [Schema] it follows, one after the other:
@@ -217,6 +225,11 @@ func (r *Reader) cells(s *Schema, row []string, line int, x []float32) (Row, err
 
 // is notes the class that the row says it is.
 func (r *Row) is(label string, enc *encoder) {
+	if enc.schema.Regression {
+		if x, ok := enc.number(label); ok {
+			r.Class, r.Value = 0, x
+		}
+	}
 	if c, ok := enc.class(label); ok {
 		r.Class, r.Label = int(c), enc.schema.Classes[c]
 	} else if !enc.lacks(label) {
@@ -236,7 +249,7 @@ func (r *Reader) whole(s *Schema, source *Source, data *dataFile) error {
 
 // openCSV prepares r to read the rows of a CSV file.
 func (r *Reader) openCSV(s *Schema, g *guard, text *textReader, separator string) error {
-	t, err := newRows(r.buffer, csvOptions{separator: separator})
+	t, err := newRows(r.buffer, csvOptions{separator: separator, reading: s.Reading})
 	if err != nil {
 		return err
 	}
@@ -287,7 +300,7 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 			}
 		}
 	}
-	cells := make([]string, s.Cells)
+	cells, columns := make([]string, s.Cells), s.valueColumns()
 	r.next = func(x []float32) (Row, error) {
 		row := first
 		if header || row == nil {
@@ -298,8 +311,8 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 		if first = nil; t.header != nil && t.header.reordered > 0 {
 			return Row{}, fmt.Errorf(reorderedHeader, t.header.reordered)
 		}
-		for i := range s.Columns {
-			if c := &s.Columns[i]; from[c.At] >= 0 && t.spell(row, from[c.At]) {
+		for _, c := range columns {
+			if from[c.At] >= 0 && t.spell(row, from[c.At]) {
 				row[from[c.At]] = c.inNotation(row[from[c.At]])
 			}
 		}

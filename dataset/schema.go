@@ -27,10 +27,15 @@ type Schema struct {
 	Reading int `json:"reading,omitempty"`
 	Height  int `json:"height,omitempty"` // of images
 	Width   int `json:"width,omitempty"`
+	// Standardized says that numeric columns are scaled by their Center and Scale, and not by their range.
+	Standardized bool `json:"standardized,omitempty"`
+	// Regression says that the label is a number, which is scaled by its Center and Scale. There are no Classes then.
+	Regression bool `json:"regression,omitempty"`
 }
 
-// Column describes how one input column becomes features. A numeric column is one feature, scaled so that Min to Max
-// maps to 0 to 1, or to 0 if they are equal. A categorical column is one-hot encoded, with one feature per level.
+// Column describes how one input column becomes features. A numeric column is one feature. In a standardised schema
+// it is (x − Center)/Scale; in others Min to Max maps to 0 to 1. A constant column becomes 0.
+// A categorical column is one-hot encoded, with one feature per level.
 type Column struct {
 	Name   string    `json:"name,omitempty"`
 	At     int       `json:"at,omitempty"` // place in a row, counted from 0
@@ -38,6 +43,9 @@ type Column struct {
 	Min    float32   `json:"min,omitempty"`
 	Max    float32   `json:"max,omitempty"`
 	Mean   []float32 `json:"mean,omitempty"` // of each feature, before scaling; only if Filled
+	// Center and Scale standardise a number after Base has been subtracted.
+	Center float64 `json:"center,omitempty"`
+	Scale  float64 `json:"scale,omitempty"`
 	// Features is how many neighbours share Min and Max; 0 means 1.
 	Features int `json:"features,omitempty"`
 	// Base is subtracted from each number before it is converted to float32.
@@ -60,13 +68,42 @@ func (s *Schema) Dim() int {
 
 // Shape returns the number of features and classes of the examples that s produces, and their image size.
 func (s *Schema) Shape() Shape {
+	if s.Regression {
+		return Shape{Dim: s.Dim(), Classes: 1, Continuous: true}
+	}
 	return Shape{Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
 }
 
-// feature is how one is scaled.
+// newExamples returns no examples, with the shape of s.
+func (s *Schema) newExamples(name string) *Examples {
+	shape := s.Shape()
+	return &Examples{Name: name, Dim: shape.Dim, Classes: shape.Classes, Continuous: shape.Continuous, Height: shape.Height, Width: shape.Width}
+}
+
+// feature describes how one feature is scaled.
 type feature struct {
-	lo, hi float32
-	mean   float32
+	offset, unit float64 // The unit of a constant feature is 0.
+	mean         float32 // It replaces a missing cell.
+}
+
+func (f feature) apply(x float32) float32 {
+	if f.unit == 0 {
+		return 0
+	}
+	return float32((float64(x) - f.offset) / f.unit)
+}
+
+func (f feature) undo(x float32) float64 { return f.offset + float64(float64(x)*f.unit) }
+
+// scaling returns the scaling of the features of c.
+func (s *Schema) scaling(c *Column) feature {
+	switch {
+	case c.Levels != nil:
+		return feature{unit: 1}
+	case s.Standardized:
+		return feature{offset: c.Center, unit: c.Scale}
+	}
+	return feature{offset: float64(c.Min), unit: float64(c.Max) - float64(c.Min)}
 }
 
 // features lists those of all columns.
@@ -75,10 +112,7 @@ func (s *Schema) features() []feature {
 	for i := range s.Columns {
 		c := &s.Columns[i]
 		for j := range c.width() {
-			f := feature{lo: c.Min, hi: c.Max}
-			if c.Levels != nil {
-				f = feature{hi: 1}
-			}
+			f := s.scaling(c)
 			if j < len(c.Mean) {
 				f.mean = c.Mean[j]
 			}
@@ -96,11 +130,7 @@ func scale(x []float32, features []feature) {
 			if v != v {
 				v = f.mean
 			}
-			if f.lo == f.hi {
-				x[j] = 0
-			} else {
-				x[j] = float32((float64(v) - float64(f.lo)) / (float64(f.hi) - float64(f.lo)))
-			}
+			x[j] = f.apply(v)
 		}
 		x = x[len(features):]
 	}
@@ -335,4 +365,15 @@ func (c *Column) title() string {
 		return fmt.Sprintf("column %q", c.Name)
 	}
 	return fmt.Sprintf("column %d", c.At+1)
+}
+
+// valueColumns returns the columns of the features, and the label if it is continuous.
+func (s *Schema) valueColumns() (all []*Column) {
+	for i := range s.Columns {
+		all = append(all, &s.Columns[i])
+	}
+	if s.Regression {
+		all = append(all, &s.Label)
+	}
+	return all
 }

@@ -28,8 +28,7 @@ func (s *Schema) withNotationOf(file *Source) (_ *Schema, notes []string) {
 	}
 	own := *s
 	own.Columns, v.label = slices.Clone(s.Columns), -1
-	for i := range own.Columns {
-		c := &own.Columns[i]
+	for _, c := range own.valueColumns() {
 		if c.Levels != nil || from[c.At] < 0 {
 			continue
 		}

@@ -29,6 +29,10 @@ type Summary struct {
 	Reading int `json:"-"`
 	// SchemaNotes report the cells that were replaced because they do not fit [Source.SchemaFile].
 	SchemaNotes []string `json:"-"`
+	// Regression is nil unless the label is continuous.
+	Regression *LabelRange `json:"regression,omitempty"`
+	// LabelDoubt is a warning that the label may not be read as it is meant, or empty.
+	LabelDoubt string `json:"label_doubt,omitempty"`
 
 	converted []string // notes on the text
 }
@@ -94,6 +98,12 @@ func (s *Summary) complete(schema *Schema, parts ...*Examples) {
 	}
 	for _, d := range parts {
 		s.Examples += d.N
+		if d.Continuous { // A data frame is read as one part.
+			all := *schema
+			all.fitLabel(d.Y)
+			s.Regression = all.labelRange()
+			continue
+		}
 		for _, c := range d.Y {
 			s.Classes[c].Examples++
 		}
@@ -112,6 +122,9 @@ func (s *Summary) Line() string {
 	line := fmt.Sprintf("%d rows, %d features; %s is one of %d classes: %s", s.Rows, s.Features, s.Label, len(classes), list(classes, 10))
 	if len(classes) == 0 {
 		line = fmt.Sprintf("%d rows, %d features", s.Rows, s.Features)
+	}
+	if s.Regression != nil {
+		line += "; " + s.RegressionLine()
 	}
 	for _, c := range s.Columns {
 		if c.Kind == "left out" {

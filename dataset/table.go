@@ -107,6 +107,7 @@ type csvOptions struct {
 	separator string // as in [Source]
 	last      bool   // The last column is one that has a name or a cell.
 	keepsCR   bool   // Only LF ends a line.
+	reading   int    // The version of the rules.
 }
 
 // newRows tells the form of a text from what br has read of it, and reads on from its beginning.
@@ -131,7 +132,7 @@ func newRows(br *bufio.Reader, o csvOptions) (t *rowReader, err error) {
 	if t.separator = cmp.Or(t.separator, hint); t.separator == 0 {
 		t.separator = findSeparator(head)
 	}
-	t.top = findTop(head, t.separator)
+	t.top = findTop(head, t.separator, o.reading)
 	if o.last {
 		t.width = t.top.width
 	}

@@ -135,7 +135,7 @@ func TestBrokenText(t *testing.T) {
 		{Source{Name: "csv", Ignore: []string{"x"}}, "x,y\n1,2\n1,3\n", "no columns are left to learn from"},
 		{Source{Name: "csv"}, names, "more than 64 different words in name, town: leave out what does not help with data.ignore, as in --set 'data.ignore=[name, town]'"},
 		{Source{Name: "csv"}, slips, `age has numbers, but for 1 cells, the first in line 102: "old"`},
-		{Source{Name: "csv"}, price, "price looks continuous, with 50 different numbers in 50 rows, and the built-in models classify"},
+		{Source{Name: "csv"}, price, "price looks continuous, with 50 different numbers in 50 rows: set data.regression=true"},
 		{Source{Name: "csv"}, people, "who has 50 different words in 50 rows, too many to be classes"},
 		{Source{Name: "csv"}, "PK\x03\x04....", "save it as CSV"},
 		{Source{Name: "csv"}, "a\x00,\x00b\x00", "UTF-16 without a byte order mark"},

@@ -33,7 +33,7 @@ func (t *top) skips() bool {
 
 // findTop looks at the first rows of a text. What is certain to be the first row of
 // a data frame, or its names, stays.
-func findTop(head []byte, separator rune) (t top) {
+func findTop(head []byte, separator rune, reading int) (t top) {
 	all := headRows(head, separator, maxTop+10)
 	var rows []headRow
 	for i, cells := range all {
@@ -41,21 +41,24 @@ func findTop(head []byte, separator rune) (t top) {
 			cells[k] = strings.TrimSpace(cell)
 		}
 		if filled(cells) > 0 {
-			rows = append(rows, headRow{cells, i + 1})
+			rows = append(rows, headRow{cells: cells, at: i + 1})
 		}
 	}
 	if len(rows) < 2 {
 		return t
 	}
 	plain := &numerals{comma: separator != ','}
-	for len(rows) > 2 && rows[0].isAbove(rows[1:], plain) {
+	if reading >= StandardReading {
+		markUnnamedIndex(rows, plain)
+	}
+	for len(rows) > 2 && !rows[0].indexed && rows[0].isAbove(rows[1:], plain) {
 		t.above = rows[0].at
 		t.notes = append(t.notes, fmt.Sprintf("line above the names left out: %.60s", strings.TrimSpace(strings.Join(rows[0].cells, " "))))
 		rows = rows[1:]
 	}
 	if len(rows) > 2 && rows[1].isUnits(rows[0], rows[2:], plain) {
 		t.units = rows[1].at
-		t.empty = !slices.ContainsFunc(rows[1].cells, func(cell string) bool { return cell != "" && !isNothing(cell) })
+		t.empty = !slices.ContainsFunc(rows[1].cells[rows[0].unnamed():], func(cell string) bool { return cell != "" && !isNothing(cell) })
 		t.notes = append(t.notes, fmt.Sprintf("units below the names left out: %.60s", strings.Join(rows[1].cells, " ")))
 	}
 	t.width, t.cells = len(rows[0].cells), len(rows[0].cells)
@@ -67,8 +70,35 @@ func findTop(head []byte, separator rune) (t top) {
 
 // headRow is one of the first rows of a text, with its place among all.
 type headRow struct {
-	cells []string
-	at    int
+	cells   []string
+	at      int
+	indexed bool // The row has the names, and its first cell is empty because that column is an index.
+}
+
+// unnamed returns the number of the row's leading cells that are empty because they stand over an index.
+func (r headRow) unnamed() int {
+	if r.indexed {
+		return 1
+	}
+	return 0
+}
+
+// markUnnamedIndex marks the names of a data frame as R and pandas write them, with an empty cell over the index.
+func markUnnamedIndex(rows []headRow, plain *numerals) {
+	width := extent(rows[len(rows)-1].cells)
+	at := slices.IndexFunc(rows, func(r headRow) bool { return filled(r.cells) >= max(2, width-1) })
+	if at < 0 || len(rows) < at+3 || rows[at].cells[0] != "" {
+		return
+	}
+	names, below := rows[at], rows[at+1:]
+	names.indexed = true
+	corner := below[0].cells[0] // Any other word there names the column, and then the row above has names of groups.
+	unnamed := holds(corner, plain) != word || strings.HasPrefix(strings.ToLower(corner), "unit")
+	if unnamed && below[0].isUnits(names, below[1:], plain) {
+		below = below[1:]
+	}
+	table := append([]headRow{names}, below...)
+	rows[at].indexed = overNumbers(table, plain) || isNumbers(below, 0, plain) && areNames(table)
 }
 
 // isAbove reports whether a row stands above the data frame that begins with the next one:
@@ -84,6 +114,9 @@ func (r headRow) isAbove(below []headRow, plain *numerals) bool {
 	}
 	if some >= width && !strings.HasPrefix(r.cells[0], "# ") {
 		return false // names, perhaps with units below
+	}
+	if slices.ContainsFunc(below, func(b headRow) bool { return b.indexed }) {
+		return true
 	}
 	next := filled(below[0].cells)
 	return len(below) >= enough && next == width && next >= some && overNumbers(below, plain) || some == 1 && next == width && next > 2 && areNames(below)
@@ -103,6 +136,9 @@ func extent(cells []string) int {
 // again, and in every column something else does.
 func areNames(rows []headRow) bool {
 	for i, name := range rows[0].cells {
+		if i < rows[0].unnamed() {
+			continue
+		}
 		seen, again := map[string]bool{name: true}, false
 		for _, r := range rows[1:] {
 			if i >= len(r.cells) || r.cells[i] == name {
@@ -165,6 +201,9 @@ func isNumbers(rows []headRow, i int, plain *numerals) bool {
 func (r headRow) isUnits(names headRow, below []headRow, plain *numerals) bool {
 	over := false
 	for i, cell := range r.cells {
+		if i < names.unnamed() { // The row of units may have an index too.
+			continue
+		}
 		if holds(cell, plain) == number || i >= len(names.cells) || cell != "" && isMissing(cell) {
 			return false
 		}

@@ -20,10 +20,10 @@ const (
 // between the training and test parts.
 const wholeListsReading = 3
 
-// NewestReading returns the version of the reading rules that a new job with this source gets.
+// NewestReading returns the version of the reading rules that the commands give a new job with this source.
 func (s Source) NewestReading() int {
 	if s.Name == "csv" {
-		return workbookReading
+		return StandardReading
 	}
 	return NewestReading
 }

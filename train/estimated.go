@@ -25,7 +25,7 @@ func (m *estimated) Grad(params, x []float32, y []int32, n int, grad []float32) 
 
 func (m *network) value(params, x []float32, y []int32, n int) float64 {
 	if m.loss == nil {
-		loss, _ := m.crossEntropy(params, x, y, n, nil)
+		loss, _ := m.plainLoss(params, x, y, n, nil)
 		return loss
 	}
 	if m.featured {

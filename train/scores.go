@@ -28,6 +28,10 @@ func (m *network) SampleLabels(params, x []float32, n int, u func(i int) float64
 		m.showCopies(lo, hi)
 		m.answer(params, scores.v)
 		for i := lo; i < hi; i++ {
+			if m.continuous {
+				y[i] = sampleNumber(scores.v[i-lo], u(i))
+				continue
+			}
 			y[i] = sample(scores.v[(i-lo)*m.answers:(i-lo+1)*m.answers], u(i))
 		}
 	})

@@ -1,0 +1,56 @@
+package dataset
+
+import "math"
+
+// These versions of the reading rules differ in how they scale the numeric columns of a data frame.
+const (
+	// RangeReading maps a column's minimum and maximum to 0 and 1. A [Source] that names no version uses it.
+	RangeReading = workbookReading
+	// StandardReading standardises the columns, and reads a label that looks continuous as a number.
+	StandardReading = 6
+)
+
+// fit takes the scaling of the features and of a continuous label from the examples d, which are not scaled yet.
+func (s *Source) fit(schema *Schema, d *Examples) {
+	schema.fit(d.X)
+	if schema.Regression {
+		schema.fitLabel(d.Y)
+	}
+	if s.Name == "csv" && s.reading() >= StandardReading && !s.ByRange && !s.Unlabelled {
+		schema.standardize(d.X)
+	}
+}
+
+// standardize sets the centre and the scale of each numeric column to its mean and standard deviation in x.
+func (s *Schema) standardize(x []float32) {
+	s.Standardized = true
+	found := make([]moments, s.Dim())
+	for rest := x; len(rest) > 0; rest = rest[len(found):] {
+		for j := range found {
+			found[j].add(rest[j])
+		}
+	}
+	for i := range s.Columns {
+		c := &s.Columns[i]
+		if c.Levels == nil {
+			c.Center, c.Scale = found[0].mean, found[0].deviation()
+		}
+		found = found[c.width():]
+	}
+}
+
+// moments accumulates a mean and a variance by Welford's method, which stays accurate far from 0.
+type moments struct{ n, mean, squares float64 }
+
+// add skips NaN, which is a missing cell.
+func (m *moments) add(x float32) {
+	if x != x {
+		return
+	}
+	m.n++
+	distance := float64(x) - m.mean
+	m.mean += distance / m.n
+	m.squares += float64(distance * (float64(x) - m.mean))
+}
+
+func (m *moments) deviation() float64 { return math.Sqrt(m.squares / max(1, m.n)) }
