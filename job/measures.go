@@ -10,6 +10,9 @@ import (
 // workers may report others.
 func (s *Spec) Measures() []measure.Measure {
 	if s.HasRegisteredClients() { // There is no test set.
+		if s.Data.Regression {
+			return []measure.Measure{measure.ClientRMSE, measure.ClientR2, measure.ClientLoss}
+		}
 		return []measure.Measure{measure.ClientAccuracy, measure.ClientLoss}
 	}
 	if s.resolved != nil {
@@ -22,6 +25,9 @@ func (s *Spec) Measures() []measure.Measure {
 		if source, err := s.NewSource(); err == nil {
 			return source.Spec().Measures
 		}
+	}
+	if s.Data.Regression {
+		return s.problemMeasures(measure.RMSE, measure.R2, measure.TestLoss)
 	}
 	return s.problemMeasures(measure.Accuracy, measure.TestLoss)
 }

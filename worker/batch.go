@@ -120,6 +120,8 @@ func (b *batch) attack(params []float32) {
 	}
 	n, dim := b.examples(), b.task.Train.Dim
 	x, moved := b.x[:n*dim], b.x[len(b.x)-n*dim:]
-	b.lossAdapter.attack(b.y, x, moved, func(x, scores []float32) { b.model.Scores(params, x, n, scores) },
-		func(by, g []float32) { b.model.ByInputs(params, moved, by, n, g) })
+	ranges := b.task.Schema.Ranges() // The attack uses only the signs of gradients, which the scaling does not change.
+	b.lossAdapter.attack(b.y, ranges.FromStandard(x), moved, func(x, scores []float32) { b.model.Scores(params, ranges.ToStandard(x), n, scores) },
+		func(by, g []float32) { b.model.ByInputs(params, ranges.ToStandard(moved), by, n, g) })
+	copy(moved, ranges.ToStandard(moved))
 }

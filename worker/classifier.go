@@ -45,8 +45,8 @@ func Describe(rec *job.Record, meta map[string]string) error {
 	return nil
 }
 
-// Classifier is a trained built-in model, with the schema that converts rows of a data file into its inputs. It is used by
-// one goroutine.
+// Classifier is a trained built-in model, with the schema that converts rows of a data file into its inputs. If the schema
+// is that of a regression, call Predict instead of Classify. It is used by one goroutine.
 type Classifier struct {
 	Schema *dataset.Schema
 	model  train.Model
@@ -54,8 +54,17 @@ type Classifier struct {
 	scores []float32
 }
 
-// OpenClassifier reads a model file as `tributary up` and `tributary model` write it.
+// OpenClassifier is like [OpenModel], but refuses a regression model.
 func OpenClassifier(path string) (*Classifier, error) {
+	c, err := OpenModel(path)
+	if err == nil && c.Schema.Regression {
+		return nil, fmt.Errorf("%s is a regression model, which has no classes: want a classifier", path)
+	}
+	return c, err
+}
+
+// OpenModel reads a model file as `tributary up` and `tributary model` write it.
+func OpenModel(path string) (*Classifier, error) {
 	meta, err := checkpoint.ReadMetadata(path)
 	if err != nil {
 		return nil, err
@@ -99,12 +108,24 @@ func OpenClassifier(path string) (*Classifier, error) {
 // class to probability.
 func (c *Classifier) Classify(x []float32, class []int, probability []float64) {
 	n, k := len(class), len(c.Schema.Classes)
-	if cap(c.scores) < n*k {
-		c.scores = make([]float32, n*k)
-	}
-	scores := c.scores[:n*k]
-	c.model.Scores(c.params, x, n, scores)
+	scores := c.outputs(x, n, k)
 	for i := range class {
 		class[i], probability[i] = train.Likeliest(scores[i*k : (i+1)*k])
 	}
+}
+
+// Predict writes a regression model's prediction for each example in x to values, in the label's own units.
+func (c *Classifier) Predict(x []float32, values []float64) {
+	for i, y := range c.outputs(x, len(values), 1) {
+		values[i] = c.Schema.LabelValue(y)
+	}
+}
+
+// outputs returns the k outputs for each of the n examples in x. They are valid until the next call.
+func (c *Classifier) outputs(x []float32, n, k int) []float32 {
+	if cap(c.scores) < n*k {
+		c.scores = make([]float32, n*k)
+	}
+	c.model.Scores(c.params, x, n, c.scores[:n*k])
+	return c.scores[:n*k]
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"math"
 
+	"tributary/measure"
 	"tributary/round"
 	"tributary/watch"
 )
@@ -11,6 +12,33 @@ import (
 type ClientEval struct {
 	loss       float64 // loss is the sum over the n examples.
 	correct, n int
+	residuals  measure.Residuals // It is zero unless the label is continuous.
+}
+
+// answer returns the result as a site reports it.
+func (e ClientEval) answer() measure.Answer {
+	if e.n == 0 {
+		return measure.Answer{}
+	}
+	n := float64(e.n)
+	metrics := map[string]float64{measure.Accuracy.Name: float64(e.correct) / n}
+	if e.residuals.N > 0 {
+		metrics = e.residuals.Metrics()
+	}
+	return measure.Answer{Examples: n, Loss: e.loss / n, Metrics: metrics}
+}
+
+// SetClientEvals records the combined results of clients in r.
+func (t *Task) SetClientEvals(r *watch.Round, of []ClientEval) {
+	if !t.Train.Continuous {
+		r.Judged = SumClientEvals(of)
+		return
+	}
+	answers := make([]measure.Answer, len(of))
+	for i := range of {
+		answers[i] = of[i].answer()
+	}
+	r.SetEvaluation(answers)
 }
 
 // Evaluators returns the clients that evaluate the model after the given update. It returns none if the job does not

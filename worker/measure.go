@@ -51,6 +51,9 @@ func (b *batch) measure(params []float32) []measure.Value {
 	}
 	t := b.task
 	loss, correct := b.model.Eval(params, t.Test.X, t.Test.Y, t.Test.N)
+	if t.Test.Continuous {
+		return append(t.regressionMeasures(loss), t.curvature(params)...)
+	}
 	all := t.problemMeasures(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss))
 	if b.lossAdapter != nil {
 		all = append(t.metrics(b.lossAdapter.loss, b.model, params), all...)

@@ -3,6 +3,7 @@ package worker
 import (
 	"fmt"
 
+	"tributary/dataset"
 	"tributary/measure"
 	"tributary/objective"
 	"tributary/train"
@@ -36,14 +37,18 @@ func (t *Task) metrics(l *objective.Loss, m train.Model, params []float32) (all 
 	if len(l.Metrics) == 0 || d.N == 0 {
 		return nil
 	}
-	e := &objective.Evaluation{Hyper: l.Hyper(), X: d.X, Labels: d.Y, Dim: d.Dim, Classes: d.Classes,
+	var ranges *dataset.Ranges
+	if l.Against != nil {
+		ranges = t.Schema.Ranges()
+	}
+	e := &objective.Evaluation{Hyper: l.Hyper(), X: ranges.FromStandard(d.X), Labels: d.Y, Dim: d.Dim, Classes: d.Classes,
 		Columns: map[string][]float64{}, Copies: map[string][]float32{},
 		Scores: func(x []float32) []float32 {
 			scores := make([]float32, len(x)/d.Dim*d.Classes)
-			m.Scores(params, x, len(x)/d.Dim, scores)
+			m.Scores(params, ranges.ToStandard(x), len(x)/d.Dim, scores)
 			return scores
 		},
-		ByInputs: func(x, by, g []float32) { m.ByInputs(params, x, by, len(x)/d.Dim, g) },
+		ByInputs: func(x, by, g []float32) { m.ByInputs(params, ranges.ToStandard(x), by, len(x)/d.Dim, g) },
 	}
 	for _, b := range d.Beside {
 		e.Columns[b.Name], e.Copies[b.Name] = b.Data, b.Copies

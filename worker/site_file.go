@@ -110,15 +110,10 @@ func (s *fileSite) Fit(_ context.Context, call SiteCall, r *fedopt.Round[float32
 	return measure.Answer{Examples: float64(len(s.task.Parts[call.Client])), Loss: r.Loss}, s.clients.Err()
 }
 
-// Evaluate implements [Site]. It reports the cross-entropy and the accuracy.
+// Evaluate implements [Site]. It reports the loss, and the accuracy or the residuals.
 func (s *fileSite) Evaluate(_ context.Context, call SiteCall, params []float32) (measure.Answer, error) {
 	if err := s.become(call.Client); err != nil {
 		return measure.Answer{}, err
 	}
-	e := s.clients.EvalClient(params, call.Client)
-	if e.n == 0 {
-		return measure.Answer{}, nil
-	}
-	n := float64(e.n)
-	return measure.Answer{Examples: n, Loss: e.loss / n, Metrics: map[string]float64{measure.Accuracy.Name: float64(e.correct) / n}}, nil
+	return s.clients.EvalClient(params, call.Client).answer(), nil
 }

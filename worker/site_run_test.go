@@ -68,6 +68,12 @@ func runSites(t *testing.T, spec *job.Spec, initial []float32, sites ...opener) 
 
 func TestRegisteredClientsEqualTheSimulation(t *testing.T) {
 	t.Parallel()
+	for _, data := range []string{"reading: 5", "reading: 6", "regression: true"} {
+		t.Run(data, func(t *testing.T) { sitesEqualTheSimulation(t, data) })
+	}
+}
+
+func sitesEqualTheSimulation(t *testing.T, data string) {
 	dir, table := t.TempDir(), "age,ward,outcome\n"
 	for i := range 120 {
 		table += fmt.Sprintf("%d,%s,%d\n", 20+i*7%61, []string{"icu", "day", "surgery"}[i%3], i*7%61/25)
@@ -75,7 +81,7 @@ func TestRegisteredClientsEqualTheSimulation(t *testing.T) {
 	must(0, os.WriteFile(filepath.Join(dir, "all.csv"), []byte(table), 0o644))
 	const rest = "strategy: SCAFFOLD\ntimeouts: {retry: 20ms}\n" +
 		"federated: {clients: 4, rounds: 5, min_available_nodes: 4, fraction_train: 0.5, fraction_evaluate: 0.75, holdout: 0.2}\n"
-	simulated := must(jobfile.Parse(fmt.Appendf(nil, "%sdata: {path: %q}", rest, filepath.Join(dir, "all.csv"))))
+	simulated := must(jobfile.Parse(fmt.Appendf(nil, "%sdata: {path: %q, %s}", rest, filepath.Join(dir, "all.csv"), data)))
 	var wantRounds []*watch.Round
 	_, want, err := federated.Run(t.Context(), must(worker.NewTask(simulated)), federated.Options{}, func(r *watch.Round) error {
 		wantRounds = append(wantRounds, r)
@@ -96,6 +102,9 @@ func TestRegisteredClientsEqualTheSimulation(t *testing.T) {
 	for i, r := range rounds {
 		if w := wantRounds[i]; r.Judges != 3 || math.Abs(r.ClientAccuracy-w.ClientAccuracy) > 1e-12 || math.Abs(r.ClientLoss-w.ClientLoss) > 1e-12 {
 			t.Errorf("round %d: evaluated %+v, and %+v in the simulation", r.Round, r.Judged, w.Judged)
+		}
+		if got, want := r.ClientMetrics, wantRounds[i].ClientMetrics; simulated.Data.Regression && (got["rmse"] == 0 || math.Abs(got["rmse"]-want["rmse"])+math.Abs(got["r2"]-want["r2"]) > 1e-9) {
+			t.Errorf("round %d: evaluated %v, and %v in the simulation", r.Round, got, want)
 		}
 	}
 }

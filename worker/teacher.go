@@ -30,6 +30,9 @@ func (t *Task) CheckTeacher() error {
 
 func newTeacher(task *Task) (*teacher, error) {
 	d := task.Spec.Distill
+	if err := task.checkScaling(modelFile{"distill.teacher", d.Teacher}); err != nil { // The submitter may lack the file.
+		return nil, err
+	}
 	m, err := train.NewModel(train.ModelSpec{Kind: d.Kind, Hidden: d.Hidden, Channels: d.Channels}, train.Shape(task.Train.Shape()))
 	if err != nil {
 		return nil, fmt.Errorf("distill: %w", err)

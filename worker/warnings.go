@@ -32,6 +32,9 @@ func (t *Task) Warnings() (all []string) {
 	}
 	if t.Set != nil && t.Summary != nil {
 		all = append(all, t.Summary.SchemaNotes...)
+		if t.Summary.LabelDoubt != "" {
+			all = append(all, t.Summary.LabelDoubt)
+		}
 	}
 	return append(all, t.Spec.PrivacyWarnings()...)
 }

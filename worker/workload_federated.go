@@ -92,17 +92,19 @@ func (r *federatedWorkload) Contribute(_ context.Context, work *client.Work, ran
 	return con, r.clients.Err()
 }
 
-// Evaluate implements [workload]. It adds the accuracy and loss on the examples of the clients that evaluate this round.
+// Evaluate implements [workload]. It adds the metrics on the examples of the clients that evaluate this round.
 func (r *federatedWorkload) Evaluate(updates uint64, params []float32) []measure.Value {
 	values := r.evaluator.measure(params)
 	var results []ClientEval
 	for _, c := range r.clients.task.Evaluators(updates) {
 		results = append(results, r.clients.EvalClient(params, c))
 	}
-	if sum := SumClientEvals(results); sum != nil {
-		values = append(values, measure.Measure{Name: "client_accuracy"}.Of(sum.ClientAccuracy), measure.Measure{Name: "client_loss"}.Of(sum.ClientLoss))
+	var sum watch.Round
+	r.clients.task.SetClientEvals(&sum, results)
+	if sum.Judged != nil && !r.clients.task.Train.Continuous {
+		values = append(values, measure.ClientAccuracy.Of(sum.ClientAccuracy))
 	}
-	return values
+	return append(values, sum.ClientValues()...)
 }
 
 // Pace marks the workload's steps as slow, with the default patience.

@@ -8,13 +8,13 @@ import (
 	"tributary/worker"
 )
 
-// judge evaluates the parameters w on the data of the clients that are chosen to evaluate round t, and sums the
+// judge evaluates the parameters w on the data of the clients that are chosen to evaluate round r, and records the
 // results.
-func (s *simulation) judge(w []float32, t uint64) *watch.Judged {
-	clients := s.task.Evaluators(t)
+func (s *simulation) judge(w []float32, r *watch.Round) {
+	clients := s.task.Evaluators(r.Round)
 	of := make([]worker.ClientEval, len(clients))
 	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.EvalClient(w, clients[i]) }) // This cannot fail, because its context never ends.
-	return worker.SumClientEvals(of)
+	s.task.SetClientEvals(r, of)
 }
 
 // evalPart is the number of test examples that a core evaluates at a time.

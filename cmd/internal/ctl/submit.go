@@ -49,6 +49,9 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 	for _, text := range jobfile.SearchWarnings(spec) {
 		fmt.Fprintln(besides(c.Out), "warning:", text)
 	}
+	if text := jobflags.DescribeRegression(rec); text != "" {
+		fmt.Fprintln(besides(c.Out), text)
+	}
 	c.Timeout += c.ForServers
 	if c.Out != "" || worker.HasInitialParams(spec) { // Training and the upload of initial parameters may take any length of time.
 		c.Timeout = follow.NoTimeout
@@ -58,8 +61,10 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		if err != nil && !errors.Is(err, admin.ErrNoJob) {
 			return err
 		}
-		if rec, err = rundir.KeepDataSettings(rec, old); err != nil {
-			return err
+		if c.ChoseReading {
+			if rec, err = rundir.KeepDataSettings(rec, old); err != nil {
+				return err
+			}
 		}
 		if old == nil {
 			if err := admin.CheckFirst(ctx, comm.Raw(link.Control), a, rec.Spec); err != nil {

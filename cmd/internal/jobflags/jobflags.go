@@ -40,6 +40,8 @@ type Flags struct {
 	text        []byte
 	assignments []string          // the assignments of --data, --label and --set, with each @FILE replaced by its content
 	Combined    *jobfile.Combined `kong:"-"`
+	// ChoseReading says that the job's data.reading is the default, and not the user's.
+	ChoseReading bool `kong:"-"`
 }
 
 // PrintOrigins prints the main settings of the loaded federated job, each with its value and the source that set it.
@@ -100,6 +102,9 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 		if shaped, err := worker.WithStoredShape(s); err == nil { // An error is reported later, when the file is read.
 			s.World = shaped.World
 		}
+		if s.IsSearch() {
+			DetectRegression(s)
+		}
 	}
 	if err := rundir.ReadRoster(s); err != nil {
 		return nil, PrefixError(name, err)
@@ -107,6 +112,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	if err := cmp.Or(check(s), f.Combined.CheckHoldout()); err != nil {
 		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
 	}
+	f.chooseReading(s)
 	return s, nil
 }
 

@@ -87,9 +87,13 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 	if !rundir.Exists(file) {
 		return nil, fmt.Errorf("%s has no %s beside it, which says what it was trained on: name one with --job", path, rundir.JobFile)
 	}
-	spec, err := (&jobflags.Flags{File: file, Saved: f.Job == ""}).Load()
+	flags := &jobflags.Flags{File: file, Saved: f.Job == ""}
+	spec, err := flags.Load()
 	if err != nil {
 		return nil, err
+	}
+	if flags.ChoseReading { // The rows must be scaled as in the model's training.
+		spec.Data.Reading = worker.NewJobReading(&job.Spec{Model: job.Model{Init: path}})
 	}
 	if f.Job == "" {
 		rundir.AnchorPaths(filepath.Dir(file), spec)

@@ -70,6 +70,9 @@ func (c *TuneCmd) load() (*job.Spec, error) {
 		if s.Search.RunsCommand() {
 			return nil
 		}
+		if !s.IsSearch() { // Loading a search has done this.
+			jobflags.DetectRegression(s)
+		}
 		return s.Trial().Validate()
 	})
 }

@@ -13,19 +13,21 @@ import (
 
 // DataCmd is the command `data`, which shows how a data file would be parsed.
 type DataCmd struct {
-	File      string   `arg:"" help:"CSV, JSON, Parquet, Excel or libsvm file, plain or gzipped, or a folder of parts; - is standard input." placeholder:"FILE"`
-	Format    string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:"" placeholder:"FORMAT"`
-	Label     string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
-	Separator string   `help:"As data.separator." placeholder:"CHAR"`
-	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:"" placeholder:"MARK"`
-	Missing   string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:"" placeholder:"RULE"`
-	Ignore    []string `help:"As data.ignore: columns to leave out; may be repeated." placeholder:"PATTERN"`
-	Words     []string `help:"As data.words: columns that hold words, even if these look like numbers; may be repeated." placeholder:"PATTERN"`
-	Sheet     string   `help:"As data.sheet: the sheet of a workbook." placeholder:"NAME"`
-	ZeroBased string   `help:"As data.zero_based: true or false." enum:",true,false" default:"" placeholder:"BOOL"`
-	Out       string   `short:"o" help:"Save the file's schema here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
-	Split     string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
-	JSON      bool     `name:"json" help:"Print JSON."`
+	File       string   `arg:"" help:"CSV, JSON, Parquet, Excel or libsvm file, plain or gzipped, or a folder of parts; - is standard input." placeholder:"FILE"`
+	Format     string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:"" placeholder:"FORMAT"`
+	Label      string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
+	Separator  string   `help:"As data.separator." placeholder:"CHAR"`
+	Decimal    string   `help:"As data.decimal: point or comma." enum:",point,comma" default:"" placeholder:"MARK"`
+	Missing    string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:"" placeholder:"RULE"`
+	Ignore     []string `help:"As data.ignore: columns to leave out; may be repeated." placeholder:"PATTERN"`
+	Words      []string `help:"As data.words: columns that hold words, even if these look like numbers; may be repeated." placeholder:"PATTERN"`
+	Sheet      string   `help:"As data.sheet: the sheet of a workbook." placeholder:"NAME"`
+	ZeroBased  string   `help:"As data.zero_based: true or false." enum:",true,false" default:"" placeholder:"BOOL"`
+	Regression bool     `help:"As data.regression: read the label as a number, even if its values could be classes." env:"-"`
+	Reading    int      `help:"As data.reading; with 5, -o writes a schema that release 0.8.0 reads (default: the newest)." placeholder:"N" env:"-"`
+	Out        string   `short:"o" help:"Save the file's schema here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
+	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
+	JSON       bool     `name:"json" help:"Print JSON."`
 }
 
 // Run prints a summary of the file's rows and columns, even if the file cannot be used for training. With -o it saves
@@ -41,8 +43,11 @@ func (c *DataCmd) Run() error {
 		}
 	}
 	source := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing,
-		Ignore: c.Ignore, Words: c.Words, Sheet: c.Sheet, ZeroBased: c.ZeroBased}
+		Ignore: c.Ignore, Words: c.Words, Sheet: c.Sheet, ZeroBased: c.ZeroBased, Regression: c.Regression}
+	source.Reading = cmp.Or(c.Reading, source.NewestReading())
 	switch {
+	case c.Regression && c.Format != "csv":
+		return fmt.Errorf("--regression is for tables, and %s is %s: convert it to CSV", c.File, c.Format)
 	case c.Split != "":
 		return c.split()
 	case c.Out != "":
@@ -78,9 +83,16 @@ func printData(s *dataset.Summary) error {
 	for _, n := range append(s.Decided(), s.Notes...) {
 		fmt.Fprintf(w, "note\t%s\n", dataset.Printable(n))
 	}
+	if s.LabelDoubt != "" {
+		fmt.Fprintf(w, "note\t%s\n", s.LabelDoubt)
+	}
 	if s.Features > 0 {
 		fmt.Fprintf(w, "examples\t%d of %d features\n", s.Examples, s.Features)
 		fmt.Fprintf(w, "digest\t%s\n", s.Digest)
+	}
+	if s.Regression != nil {
+		fmt.Fprintf(w, "label\t%s\n", s.RegressionLine())
+	} else if s.Features > 0 {
 		fmt.Fprintf(w, "\nCLASS\t%s\tEXAMPLES\n", dataset.Printable(strings.ToUpper(s.Label)))
 		for _, x := range s.Classes[:min(len(s.Classes), shownClasses)] {
 			fmt.Fprintf(w, "%d\t%s\t%d\n", x.Class, dataset.Printable(x.Label), x.Examples)

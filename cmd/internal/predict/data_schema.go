@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/rundir"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/worker"
@@ -25,7 +26,7 @@ func (c *DataCmd) saveSchema(source dataset.Source) error {
 	if err := c.writeSchema(c.Out, schema); err != nil || c.Out == "-" {
 		return err
 	}
-	fmt.Printf("%s\nschema saved in %s: the columns' names, ranges, means and words, and no rows\n", sum.Line(), c.Out)
+	fmt.Printf("%s\nschema saved in %s: the columns' names, ranges, means, scales and words, and no rows\n", sum.Line(), c.Out)
 	fmt.Printf("use it in a federated job with data: {name: local, schema: %s}\n", c.Out)
 	return nil
 }
@@ -63,9 +64,14 @@ func (c *DataCmd) split() error {
 	}
 	spec, err := (&jobflags.Flags{File: c.Split}).LoadChecked(func(s *job.Spec) error {
 		d := &s.Data
+		if d.Reading == 0 && rundir.Exists(d.Schema) { // The new schema keeps the scaling of the job's.
+			d.Reading = worker.NewJobReading(s)
+		}
 		d.Name, d.Path, d.Schema = c.Format, c.File, ""
 		d.Label, d.Separator, d.Decimal, d.Missing = cmp.Or(c.Label, d.Label), cmp.Or(c.Separator, d.Separator), cmp.Or(c.Decimal, d.Decimal), cmp.Or(c.Missing, d.Missing)
 		d.Ignore, d.Words, d.Sheet = append(d.Ignore, c.Ignore...), append(d.Words, c.Words...), cmp.Or(c.Sheet, d.Sheet)
+		d.Reading = cmp.Or(c.Reading, d.Reading)
+		d.Regression = d.Regression || c.Regression
 		return s.Validate()
 	})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
+	"strings"
 
 	"tributary/cmd/internal/rundir"
 	"tributary/dataset"
@@ -31,12 +31,12 @@ const (
 	batchValues = 1 << 20 // the maximum number of values in those rows
 )
 
-// Run prints the predicted class and its probability for each row, as soon as the row has been read.
+// Run prints the predicted number, or the class and its probability, for each row, as soon as the row has been read.
 func (c *Cmd) Run(ctx context.Context) error {
 	if info, err := os.Stat(c.Model); err == nil && info.IsDir() { // A folder means the model file of that run.
 		c.Model = filepath.Join(c.Model, rundir.ModelFile)
 	}
-	m, err := worker.OpenClassifier(c.Model)
+	m, err := worker.OpenModel(c.Model)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.File, err)
 	}
-	p := &predictions{out: bufio.NewWriter(os.Stdout), json: c.JSON, classes: m.Schema.Classes}
+	p := &predictions{out: bufio.NewWriter(os.Stdout), json: c.JSON, answers: answersOf(m)}
 	err = p.run(ctx, m, rows)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", c.File, err)
@@ -67,26 +67,24 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return err
 }
 
-// predictions writes a model's predictions, and counts the correct ones.
+// predictions writes a model's predictions.
 type predictions struct {
 	out     *bufio.Writer
 	json    bool
-	classes []string
+	answers answers
 
 	rows   int
-	score  score
 	silent int // rows without a prediction
 	first  dataset.Row
 }
 
 func (p *predictions) run(ctx context.Context, m *worker.Classifier, rows *dataset.Reader) error {
 	if !p.json {
-		fmt.Fprintln(p.out, "class,probability")
+		fmt.Fprintln(p.out, strings.Join(p.answers.header(), ","))
 	}
 	dim := m.Schema.Dim()
 	most := max(1, min(batchRows, batchValues/dim))
 	x, batch := make([]float32, most*dim), make([]dataset.Row, 0, most)
-	class, probability := make([]int, most), make([]float64, most)
 	for ctx.Err() == nil {
 		n := len(batch)
 		row, err := rows.Next(x[n*dim : (n+1)*dim])
@@ -94,9 +92,9 @@ func (p *predictions) run(ctx context.Context, m *worker.Classifier, rows *datas
 			batch = append(batch, row)
 		}
 		if n = len(batch); n > 0 && (err != nil || n == most || !rows.AtHand()) {
-			m.Classify(x[:n*dim], class[:n], probability[:n])
+			p.answers.compute(x[:n*dim], n)
 			for i, row := range batch {
-				if werr := p.write(row, class[i], probability[i]); werr != nil {
+				if werr := p.write(i, row); werr != nil {
 					return werr
 				}
 			}
@@ -115,32 +113,17 @@ func (p *predictions) run(ctx context.Context, m *worker.Classifier, rows *datas
 	return ctx.Err()
 }
 
-// write writes the prediction for a row. A row with a missing cell gets no class.
-func (p *predictions) write(row dataset.Row, class int, probability float64) error {
+// write writes the prediction for row i of the batch.
+func (p *predictions) write(i int, row dataset.Row) error {
 	p.rows++
-	name := ""
 	if row.Missing != "" {
 		if p.silent++; p.silent == 1 {
 			p.first = row
 		}
-	} else {
-		name = p.classes[class]
-		p.score.add(row, class)
 	}
+	cells, line := p.answers.take(i, p.rows, row)
 	if p.json {
-		line := struct {
-			Row         int      `json:"row"`
-			Class       *string  `json:"class"`
-			Probability *float64 `json:"probability"`
-		}{Row: p.rows}
-		if row.Missing == "" {
-			line.Class, line.Probability = &name, &probability
-		}
 		return rundir.WriteJSONLine(p.out, line)
-	}
-	cells := []string{rundir.TextCell(name), ""}
-	if row.Missing == "" {
-		cells[1] = strconv.FormatFloat(probability, 'g', 4, 64)
 	}
 	w := csv.NewWriter(p.out)
 	err := w.Write(cells)
@@ -148,11 +131,11 @@ func (p *predictions) write(row dataset.Row, class int, probability float64) err
 	return errors.Join(err, w.Error())
 }
 
-// sum prints the accuracy and warnings to w. unknown counts the cells whose category did not occur in training.
+// sum prints the score and warnings to w. unknown counts the cells whose category did not occur in training.
 func (p *predictions) sum(w io.Writer, unknown int) {
-	p.score.print(w, p.classes)
+	p.answers.printScore(w)
 	if p.silent > 0 {
-		fmt.Fprintf(w, "%d of %d rows have no class because cells are missing, the first in line %d: %s; a model trained with data.missing: mean fills them\n", p.silent, p.rows, p.first.Line, p.first.Missing)
+		fmt.Fprintf(w, "%d of %d rows have no %s because cells are missing, the first in line %d: %s; a model trained with data.missing: mean fills them\n", p.silent, p.rows, p.answers.header()[0], p.first.Line, p.first.Missing)
 	}
 	if unknown > 0 {
 		fmt.Fprintf(w, "%d cells have values that did not occur in training: they match no known category\n", unknown)

@@ -9,11 +9,11 @@ import (
 // The rules for parsing data files have versions, and a stored job keeps the version that it began with. The version is
 // Data.Reading in a job's record, and data.reading in the job file of a run's folder.
 
-// withReading returns a copy of s in which a CSV job without a parser version (Data.Reading) has the newest version.
+// withReading returns a copy of s in which a CSV job without a parser version (Data.Reading) has the version that it is read by.
 func withReading(s *job.Spec) *job.Spec {
 	stored := *s
 	if s.Data.Name == "csv" && s.Data.Reading == 0 {
-		stored.Data.Reading = worker.Source(&s.Data).NewestReading()
+		stored.Data.Reading = worker.ReadingOf(s)
 	}
 	return &stored
 }
@@ -29,9 +29,9 @@ func ParseJob(file []byte) (*job.Spec, error) {
 }
 
 // KeepDataSettings returns rec with the parser version of old, the stored job, so that submitting the same job file
-// again still describes the same job. The argument old may be nil.
+// again still describes the same job. Call it only if the user has named no version. The argument old may be nil.
 func KeepDataSettings(rec, old *job.Record) (*job.Record, error) {
-	if old == nil || rec.Data == nil || rec.Spec.Data.Reading != 0 || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {
+	if old == nil || rec.Data == nil || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {
 		return rec, nil
 	}
 	s := *rec.Spec

@@ -55,8 +55,12 @@ func (c *Cmd) simulateLearners(ctx context.Context, r *simulated) error {
 	train, err = learners.NewTraining(pipe, first, gradient, func(pass uint64, loss float64, at time.Duration) (err error) {
 		last = watch.Round{Round: pass, Loss: loss, Time: at.Seconds()}
 		if pass == s.Steps || s.Eval.Every > 0 && pass%s.Eval.Every == 0 {
-			_, last.Accuracy, err = r.task.Evaluate(train.Params)
-			status.Accuracy = last.Accuracy
+			if r.task.Test.Continuous {
+				last.Measures, err = r.task.Measure(train.Params)
+			} else {
+				_, last.Accuracy, err = r.task.Evaluate(train.Params)
+			}
+			status.Accuracy, status.Measures = last.Accuracy, last.Measures
 		}
 		r.note(&last)
 		status.Step, status.Loss, status.StepsPerSec = pass, loss, float64(pass)/time.Since(begin).Seconds()

@@ -3,6 +3,7 @@ package simulate
 import (
 	"fmt"
 
+	"tributary/measure"
 	"tributary/watch"
 )
 
@@ -31,10 +32,19 @@ func (r *simulated) announceNetwork() {
 	}
 }
 
-// noteApart plots, for round x, how far apart the nodes' models are (consensus distance) and the worst node's accuracy.
+// noteApart plots, for round x, how far apart the nodes' models are (consensus distance) and the worst node's result.
 func (r *simulated) noteApart(x *watch.Round) {
 	r.curves[0].Distance = append(r.curves[0].Distance, x.Distance)
-	if m := &r.curves[1]; x.Worst > 0 {
-		m.AccSteps, m.Acc = append(m.AccSteps, float64(x.Round)), append(m.Acc, x.Worst)
+	if worst := worstNode(x); worst.Value > 0 {
+		m := &r.curves[1]
+		m.AccSteps, m.Acc = append(m.AccSteps, float64(x.Round)), append(m.Acc, worst.Value)
 	}
+}
+
+// worstNode returns the accuracy or the RMSE of the worst node after round x. The value is 0 if it was not measured.
+func worstNode(x *watch.Round) measure.Value {
+	if rmse, ok := measure.Find(x.Measures, measure.WorstRMSE.Name); ok {
+		return measure.WorstRMSE.Of(rmse)
+	}
+	return measure.Accuracy.Of(x.Worst)
 }

@@ -21,6 +21,7 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/measure"
 	"tributary/sim/federated"
 	"tributary/watch"
 	"tributary/worker"
@@ -163,6 +164,9 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 		}
 	}
 	defer func() { r.task = nil }() // This frees the task's data.
+	if text := r.task.Summary.RegressionLine(); text != "" {
+		fmt.Printf("data           %s\n", text)
+	}
 	if r.spec.HasFragments() {
 		return c.simulateLearners(ctx, r)
 	}
@@ -312,10 +316,14 @@ func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took 
 		fmt.Println(line)
 	}
 	if last.Apart != nil {
-		fmt.Printf("worst node     %.2f %% (consensus distance %.4f)\n", 100*last.Worst, last.Distance)
+		fmt.Printf("worst node     %v (consensus distance %.4f)\n", worstNode(last), last.Distance)
 	}
 	if last.Judged != nil {
-		fmt.Printf("of clients     %.2f %% (loss %.4f, %d clients on their own examples)\n", 100*last.ClientAccuracy, last.ClientLoss, last.Judges)
+		result := measure.ClientAccuracy.Text(last.ClientAccuracy)
+		if of := last.ClientMetrics; r.spec.Data.Regression {
+			result = measure.List([]measure.Value{measure.RMSE.Of(of[measure.RMSE.Name]), measure.R2.Of(of[measure.R2.Name])})
+		}
+		fmt.Printf("of clients     %s (loss %.4f, %d clients on their own examples)\n", result, last.ClientLoss, last.Judges)
 	}
 	r.sayClients()
 	if last.Privacy != nil {

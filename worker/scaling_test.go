@@ -1,0 +1,108 @@
+package worker
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+
+	"tributary/job"
+	"tributary/job/jobfile"
+)
+
+// amountsJob returns a function that makes jobs on one table, whose label is 0 or 1. They are not validated.
+func amountsJob(t *testing.T) func(sets ...string) *job.Spec {
+	path := fileOfRows(t, "amounts.csv", "a,b,y\n", 100, func(_ int, a, b float64) string { return fmt.Sprintf("%v,%v,%.0f", 100*a, b, a) })
+	return func(sets ...string) *job.Spec {
+		s := job.Default()
+		s.Data = job.Data{Name: "csv", Path: path}
+		for _, set := range sets {
+			if err := jobfile.Set(s, set); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return s
+	}
+}
+
+func loadedTask(t *testing.T, s *job.Spec) *Task {
+	t.Helper()
+	task, err := NewTask(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return task
+}
+
+func TestJobKeepsTheScalingOfItsFiles(t *testing.T) {
+	with := amountsJob(t)
+	for reading, other := range map[int]int{5: 6, 6: 5} {
+		first := with(fmt.Sprint("data.reading=", reading))
+		model := described(t, first)
+		schema, _ := json.Marshal(loadedTask(t, first).Schema)
+		for _, set := range []string{"model.init=" + model, "model.adapters.from=" + model, "distill.teacher=" + model,
+			"objective.past=" + model, "data.upsample=" + model, "data.schema=" + fileOfRows(t, "schema.json", string(schema), 0, nil)} {
+			s := with(set)
+			if data, err := Load(s); err != nil || data.Schema.Standardized != (reading == 6) || NewJobReading(s) != reading {
+				t.Errorf("%s of reading %d: got reading %d, %v", set, reading, NewJobReading(s), err)
+			}
+		}
+		mixed := loadedTask(t, with("distill.teacher="+model, fmt.Sprint("data.reading=", other)))
+		for _, err := range []error{mixed.CheckData(), mixed.CheckTeacher()} {
+			if !strings.Contains(fmt.Sprint(err), fmt.Sprint("set data.reading=", reading)) {
+				t.Errorf("reading %d with a teacher of %d: got %v", other, reading, err)
+			}
+		}
+	}
+}
+
+func TestJobsThatScaleByRange(t *testing.T) {
+	with := amountsJob(t)
+	for _, sets := range [][]string{nil, {"data.reading=6", "model.kind=sparse"}, {"data.reading=6", "federated={}", "privacy={epsilon: 3, clip: 1}"}} {
+		if task := loadedTask(t, with(sets...)); task.Schema.Standardized || task.Schema.Columns[0].Center != 0 {
+			t.Errorf("%v: got %+v", sets, task.Schema)
+		}
+	}
+	old, _ := NewRecord(with())
+	fresh, _ := NewRecord(with("data.reading=6"))
+	if err := fresh.SameData(old.Data); fresh.Same(old) || !errors.Is(err, job.ErrOtherData) {
+		t.Errorf("jobs with different scalings count as the same: %v", err)
+	}
+}
+
+func TestAttackMovesAShareOfTheRange(t *testing.T) {
+	task := loadedTask(t, amountsJob(t)("data.reading=6", "objective={rule: score, hyper: {eps: 0.05}}"))
+	b, err := newBatch(task)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.take([]int{0, 1, 2, 3, 4, 5, 6, 7}, b.moment(0))
+	b.attack([]float32{1, 1, -1, -1, 0, 0})
+	most := 0.0
+	for i, x := range b.x[:16] {
+		c := task.Schema.Columns[i%2]
+		most = max(most, math.Abs(float64(b.x[16+i]-x))*c.Scale/float64(c.Max-c.Min))
+	}
+	if math.Abs(most-0.05) > 1e-5 {
+		t.Errorf("the attack moves a feature by %v of its range, want 0.05", most)
+	}
+}
+
+func TestRegressionRefusesWhatNeedsClasses(t *testing.T) {
+	with := amountsJob(t)
+	for _, set := range []string{"distill.teacher=x", "objective=score", "data.upsample=x", "data.target=x", "data.balance=true",
+		"data.tail=2", "data.only=[1]", "data.label_noise=0.1", "federated.local.surrogate=2"} {
+		_, err := NewTask(with("data.reading=6", "data.label=a", set))
+		if field, _, _ := strings.Cut(set, "="); !strings.Contains(strings.ReplaceAll(fmt.Sprint(err), ":", ""), field+" needs classes") {
+			t.Errorf("%s: got %v", set, err)
+		}
+	}
+	_, err := NewTask(with("data.reading=6", "data.label=a", "federated={}", "privacy={epsilon: 3, clip: 1}"))
+	wantProblem(t, err, "data.schema", "only from a public schema")
+	task, _ := trainAndMeasure(t, with("data.reading=6", "data.label=a", "steps=2"))
+	if rec, err := task.Record(); err != nil || rec.ReadableBy(12) {
+		t.Errorf("release 0.8.0 would run a regression: %v", err)
+	}
+}
