@@ -10,7 +10,7 @@ const RoundsFile = "rounds.jsonl"
 
 // Round is a round of a federated job: a line of [RoundsFile].
 type Round struct {
-	Round    uint64  `json:"round"`           // from 1
+	Round    uint64  `json:"round"`           // from 1; 0 for the evaluation in a study of zero rounds
 	Voids    uint64  `json:"voids,omitempty"` // number of earlier attempts that were aborted
 	Time     float64 `json:"time,omitempty"`  // when it closed, in seconds of client time
 	Clients  []Drawn `json:"clients"`
@@ -31,6 +31,8 @@ type Round struct {
 	PartialSums []PartialSum `json:"partial_sums,omitempty"`
 	// EvaluatedBy names the sites of run_server whose evaluation has counted.
 	EvaluatedBy []string `json:"evaluated_by,omitempty"`
+	// ClientEvaluations has each client's own evaluation, in simulations and under run_server.
+	ClientEvaluations []ClientEvaluation `json:"client_evaluations,omitempty"`
 	// Amendments describes the changes of settings and sites that a resumed study has made before this round.
 	Amendments []string `json:"amendments,omitempty"`
 	// Unsummed names the metrics that have no sum, because the clients reported tables with different rows.
@@ -64,6 +66,25 @@ func (r *Round) SetEvaluation(answers []measure.Answer) {
 	}
 }
 
+// ClientEvaluation is the result of evaluating the model on the examples of one client.
+type ClientEvaluation struct {
+	Client   int                `json:"client"`
+	Site     string             `json:"site,omitempty"` // the name of a site of run_server
+	Examples int                `json:"examples"`
+	Loss     float64            `json:"loss"`
+	Metrics  map[string]float64 `json:"metrics,omitempty"`
+}
+
+// AddClientEvaluation records the scalar metrics of a client's evaluation, unless the answer has no result or the round
+// is private. site is the client's name, if it has one.
+func (r *Round) AddClientEvaluation(client int, site string, a measure.Answer) {
+	if r.Privacy != nil || a.Check() != nil {
+		return
+	}
+	a.Trim()
+	r.ClientEvaluations = append(r.ClientEvaluations, ClientEvaluation{client, site, int(a.Examples), a.Loss, a.Metrics})
+}
+
 // SetPrivacy adds the guarantee of a private job after the round, and clears everything that follows from the clients'
 // data without noise. It does nothing if report is nil.
 func (r *Round) SetPrivacy(report *privacy.Report) {
@@ -72,6 +93,7 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 	}
 	r.Privacy, r.Loss, r.FitMetrics, r.ClientMetrics, r.Judged = report, 0, nil, nil, nil
 	r.FitSums, r.ClientSums, r.PartialSums, r.Unsummed = nil, nil, nil, nil
+	r.ClientEvaluations = nil
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Took, c.Examples, c.Loss = 0, 0, 0

@@ -102,6 +102,7 @@ class Rounds(Served):
         result, wanted = self.serve(Regression(0), 3, **job), self.simulate(Regression, 3, **job)
         for one in result.rounds:
             self.assertEqual((one.pop("evaluated_by"), [c.pop("site") for c in one["clients"]]), (NAMES, NAMES))
+            self.assertEqual([c.pop("site") for c in one["client_evaluations"]], NAMES)
         self.assertEqual((result.digest, result.rounds), (wanted.digest, wanted.rounds))
         self.finish(sites, result)
         self.assertEqual(self.serve(Regression(0), 3, resume=True, **job).digest, wanted.digest)  # No site is awaited.
@@ -323,8 +324,11 @@ class Refusals(Served):
             "privacy: .*tributary.submit": {"privacy": {"clip": 1}},
             "secure_sum: .*tributary.submit": {"secure_sum": {}},
             "closing: .*tributary.submit": {"closing": {"quorum": 1}},
+            "closing: .*a deadline together with a quorum": {"closing": {"deadline": "1s"}},
+            "closing: .*other policies": {"closing": {"deadline": "1s", "quorum": 1, "grace": "1s"}},
+            "closing.late: .*tributary.submit": {"closing": {"deadline": "1s", "quorum": 1, "late": "count"}},
             "federated.invite: .*tributary.submit": {"federated": {"invite": 2}},
-            "federated.latency: .*tributary.submit": {"federated": {"latency": {"median": "1s"}}},
+            "federated.latency: .*tributary.simulate": {"federated": {"latency": {"median": "1s"}}},
             "strategy: .*tributary.submit": {"strategy": "FedBuff", "sites": list("abcd"), "federated": {"fraction_train": 0.5}},
             "strategy: SCAFFOLD .*TorchClient": {"strategy": "SCAFFOLD"},
             "decentralized: .*run_nodes": {"decentralized": {"nodes": 2}},

@@ -24,6 +24,10 @@ func (c *Custom) Amend(was *job.Record) (*job.Record, error) {
 			return !extends
 		case "federated.min_available_nodes": // Its default follows the number of sites, and it has no effect on them.
 			return !grows
+		case "closing.deadline", "closing.quorum": // In a simulation they are a part of the experiment.
+			return len(c.Sites) == 0
+		case "federated.fraction_evaluate": // A run of zero rounds has another default.
+			return !extends || from.StepCount() > 0
 		}
 		section, _, _ := strings.Cut(x.Path(), ".")
 		return !slices.Contains(amendable, x.Path()) && !slices.Contains(amendable, section)
@@ -69,7 +73,7 @@ func (c *Custom) amendments(was, now period) (all []string) {
 	for _, change := range was.Spec.Changes(now.Spec) {
 		all = append(all, change.String())
 	}
-	if stretchesSchedule(was.Spec, now.Spec) {
+	if was.Spec.StepCount() > 0 && stretchesSchedule(was.Spec, now.Spec) {
 		all = append(all, "the learning rate follows its schedule over the new number of rounds")
 	}
 	for number, name := range c.Sites {

@@ -61,6 +61,8 @@ type clock struct {
 	cohorts round.Cohorts
 	absent  map[int]bool
 	invited int // the number of clients that a round invites
+	// deadline, if set, knows the real sites that are gone.
+	deadline *siteDeadline
 	// choose, if set, selects the clients that train in the round at a step. The argument try counts the round's
 	// retries.
 	choose func(step, try uint64) (round.Choice, error)
@@ -144,7 +146,7 @@ func (c *clock) opening(choice round.Choice) *ledger.Decision {
 	} else if choice != nil {
 		d = c.members.ChosenOpening(choice)
 	} else {
-		d = c.members.OpeningWithout(c.absent, c.invited, c.invited)
+		d = c.members.OpeningWithout(c.deadline.passedOver(c.absent, c.invited), c.invited, c.invited)
 	}
 	for place, client := range d.Round.Clients {
 		d.Ranks = append(d.Ranks, ledger.Member{Worker: server, Incarnation: 1})
@@ -168,7 +170,10 @@ func (c *clock) waitForUpdates() (round.Verdict, error) {
 			return round.Fails, err
 		}
 		for _, place := range places {
-			if outcome := draft.Clients[place].Outcome; outcome != watch.Counted && c.members.Failure(place) == "" {
+			switch outcome := draft.Clients[place].Outcome; {
+			case outcome == watch.TooLate: // A real site has missed the deadline.
+				c.members.Drop(place)
+			case outcome != watch.Counted && c.members.Failure(place) == "":
 				c.members.Fail(place, outcome, c.now)
 				valid = false
 			}

@@ -16,6 +16,9 @@ import (
 	"tributary/watch"
 )
 
+// updatePrefix begins the names of the saved sections that hold the optimizer's state.
+const updatePrefix = "update/"
+
 // carried passes each named part of the optimizer's and the aggregator's state to a callback, which may save or
 // overwrite it. The callback vector gets the float32 vectors, and the callback numbers gets the float64 scalars.
 func (f *federation) carried(vector func(name string, x []float32), numbers func(name string, x []float64)) {
@@ -24,7 +27,7 @@ func (f *federation) carried(vector func(name string, x []float32), numbers func
 		of   interface {
 			Carried(func(string, []float32), func(string, []float64))
 		}
-	}{{"update/", f.run}, {"aggregate/", f.agg}} {
+	}{{updatePrefix, f.run}, {"aggregate/", f.agg}} {
 		part.of.Carried(func(name string, x []float32) { vector(part.name+name, x) }, func(name string, x []float64) { numbers(part.name+name, x) })
 	}
 }

@@ -34,8 +34,10 @@ func (c *Custom) checkSites(s *job.Spec) error {
 		return nil
 	case !s.IsFederated() || s.IsPrivate() || s.HasSecureSum() || s.Federated.Latency != (job.Latency{}):
 		return errors.New("run_server takes no job with decentralized, privacy, secure_sum or federated.latency")
-	case s.Closing.Impatient() || s.Federated.Invite > 1:
-		return errors.New("strategy: it commits rounds without the slow sites, and run_server waits for every invited site: use tributary.submit, or another strategy")
+	case s.Closing.Late == job.LateCounts || s.Federated.Invite > 1:
+		return errors.New("strategy: it counts late updates or invites spare sites, and run_server does neither: use tributary.submit, or another strategy")
+	case s.Closing.Grace != 0 || s.Closing.Spread != 0 || (s.Closing.Deadline == 0) != (s.Closing.Quorum == 0):
+		return errors.New(`closing: run_server takes a deadline together with a quorum, as in closing={"deadline": "10m", "quorum": 2}; for other policies, use tributary.submit`)
 	case s.Federated.Clients != len(c.Sites):
 		return fmt.Errorf("federated.clients is %d, and sites has %d names: leave that field out", s.Federated.Clients, len(c.Sites))
 	case len(c.absent()) == len(c.Sites):

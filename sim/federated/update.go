@@ -40,6 +40,9 @@ func (u *update) make(ctx context.Context, clients population, beside []float32)
 	}
 	x.X, x.Beside = u.given[step], beside
 	trained, err := clients.train(ctx, u.core, step+1, &u.report, x)
+	if errors.Is(err, ErrLate) {
+		u.report.Outcome = watch.TooLate
+	}
 	if out := (*LeftOut)(nil); errors.As(err, &out) && u.terms.NullBad && u.terms.SecureSum == nil {
 		u.report.Outcome = watch.Failed
 		u.report.Reason = out.Reason

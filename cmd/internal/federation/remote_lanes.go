@@ -57,6 +57,15 @@ func (s *remoteSites) prepare(c call, params []float32) (model, attached pieces.
 	return s.model, s.attachment, err
 }
 
+// send makes a call to a site. It waits for the reply until ctx ends, or another call has ended the run.
+func (s *remoteSites) send(ctx context.Context, site int, parts []pieces.Value, room sitelink.Room) ([][]byte, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stop := context.AfterFunc(s.calls, func() { cancel(context.Cause(s.calls)) })
+	defer stop()
+	return s.hub.Call(ctx, site, parts, room)
+}
+
 // collect gives the parent a site's result for the hook aggregate. The parent refuses an attachment that is malformed.
 func (s *remoteSites) collect(c call, examples float64, trained []float32, attached []byte) (err error) {
 	s.turn.Lock()
@@ -72,14 +81,14 @@ func (s *remoteSites) collect(c call, examples float64, trained []float32, attac
 	return err
 }
 
-// judge returns what the error of a site's call means. That is [federated.LeftOut] if the round can continue without
-// the site. Any other error ends the run, and the other calls with it.
+// judge returns what the error of a site's call means. That is [federated.LeftOut] or [federated.ErrLate] if the round
+// can continue without the site. Any other error ends the run, and the other calls with it.
 func (s *remoteSites) judge(method string, c worker.SiteCall, err error) error {
 	var failed *worker.SiteError
 	var out *federated.LeftOut
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, federated.ErrLate):
+		return err
 	case errors.Is(err, sitelink.ErrBadReply):
 		out = &federated.LeftOut{Reason: "bad reply", Err: err}
 	case errors.Is(err, errCallFailed) && errors.As(err, &failed):
@@ -162,7 +171,7 @@ func (l *remoteLane) Evaluate(ctx context.Context, c worker.SiteCall, params []f
 }
 
 // call implements [caller]. It leaves the trained parameters in l.trained.
-func (l *remoteLane) call(_ context.Context, c call, params []float32) (callResult, error) {
+func (l *remoteLane) call(ctx context.Context, c call, params []float32) (callResult, error) {
 	s, terms := l.sites, l.terms(c)
 	l.stored = stateName{}
 	states, err := s.states.forSite(c.Client, c.Round, terms.trains)
@@ -173,7 +182,7 @@ func (l *remoteLane) call(_ context.Context, c call, params []float32) (callResu
 	if err != nil {
 		return callResult{}, err
 	}
-	got, err := s.hub.Call(s.calls, c.Client, parts, terms.room)
+	got, err := s.send(ctx, c.Client, parts, terms.room)
 	if err != nil {
 		return callResult{}, err
 	}

@@ -83,7 +83,10 @@ func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error)
 		s.parent.Conn.Warn("under run_server, encoding rounds the values as in simulate, but they travel as float32: to save traffic, use tributary.submit")
 	}
 	s.params = len(c.Initial)
+	c.Reachable = func(site int) bool { return s.hub.Reachable(site) } // The hub exists before the first round.
 	rec := *c.Record
+	rec.Spec = new(*spec)
+	rec.Spec.Federated.Rounds = max(spec.Federated.Rounds, 1) // A site of release 0.8.0 refuses zero rounds.
 	rec.FrozenDigests = s.request.FrozenDigests
 	g := greeting{Script: s.request.ForSites}
 	if g.Record, err = rec.Encode(); err != nil {
@@ -133,7 +136,7 @@ func (s *siteServer) enter(folder *study) (err error) {
 	}
 	p := s.parent
 	s.hub, err = sitelink.Listen(sitelink.HubOptions{Conn: p.Control, Job: p.spec.Name, Run: s.run.ID, Sites: s.names,
-		Absent: s.request.Absent, Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker)})
+		Absent: s.request.Absent, Greeting: s.greeting, Timeout: time.Duration(p.spec.Timeouts.Worker), Deadline: time.Duration(p.spec.Closing.Deadline)})
 	if err != nil {
 		return err
 	}

@@ -218,6 +218,6 @@ func (s *servedSite) limitTime(round uint64) (stop func() bool) {
 		return func() bool { return false }
 	}
 	return time.AfterFunc(limit, func() {
-		p.Monitor.OnStall(client.Stall{Step: round - 1, Rank: s.number, Held: limit, Limit: limit, TimedOut: true})
+		p.Monitor.OnStall(client.Stall{Step: max(round, 1) - 1, Rank: s.number, Held: limit, Limit: limit, TimedOut: true})
 	}).Stop
 }

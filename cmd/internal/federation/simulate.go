@@ -50,6 +50,9 @@ func (p *parent) newFederatedJob(described json.RawMessage) (*job.Record, []floa
 	if !spec.CallsClients() {
 		return nil, nil, attach.ErrUsage.Errorf("the job needs model.kind: tensors and data.name: local")
 	}
+	if spec.IsFederated() && spec.Federated.Rounds == 0 && !(&training.Description{Job: described}).NamesField("federated.fraction_evaluate") {
+		spec.Federated.FractionEvaluate = 1
+	}
 	rec := job.NewRecord(spec, nil)
 	pipe, err := plan.CompileAlone(rec)
 	if err != nil {
@@ -91,7 +94,7 @@ func (p *parent) simulate(ctx context.Context, q *simulateRequest) (runReply, er
 // exits or a client fails, the run can resume from that folder. A run that has finished only gives its result,
 // unless the job has more rounds now.
 func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientHost) (r runReply, err error) {
-	custom := federated.Custom{Site: p, Hooks: p.hooks(q.Hooks), Repeatable: q.Simulation.Repeatable, Sites: q.Sites, Absent: q.Absent}
+	custom := federated.Custom{Site: p, Hooks: p.hooks(q.Hooks, len(q.Sites) > 0), Repeatable: q.Simulation.Repeatable, Sites: q.Sites, Absent: q.Absent}
 	if q.Simulation.Central {
 		custom.Evaluate = p.evaluateCentrally
 	}

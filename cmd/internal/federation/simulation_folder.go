@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/checkpoint"
 	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/training"
 	"tributary/job"
@@ -102,10 +101,6 @@ func finishedModel(dir string, rec *job.Record) (params []float32, digest string
 	if err != nil {
 		return nil, "", err
 	}
-	path := filepath.Join(dir, rundir.ModelFile)
-	params, err = checkpoint.ReadSafetensors(path, pipe.Layout)
-	if digest = checkpoint.Digest(params); err == nil && digest != rundir.ReadSummary(dir).Digest {
-		err = fmt.Errorf("%s lacks the digest that %s names", path, rundir.SummaryFile)
-	}
-	return params, digest, err
+	model, err := rundir.ReadStudyModel(dir, pipe.Layout, rec.Spec.IsPrivate())
+	return model.Params, rundir.ReadSummary(dir).Digest, err
 }

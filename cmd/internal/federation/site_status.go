@@ -56,7 +56,8 @@ func (r *siteReporter) noteEnd() {
 func (r *siteReporter) statusOf(sites []sitelink.SiteState) rundir.SiteStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := rundir.SiteStatus{Round: r.round}
+	spec := r.parent.spec
+	s := rundir.SiteStatus{Round: r.round, Deadline: spec.Closing.Deadline, Quorum: spec.Closing.Quorum, EvaluatesOnly: spec.StepCount() == 0}
 	for _, x := range sites {
 		s.Sites = append(s.Sites, rundir.Site{Name: x.Name, LastRound: r.lastRounds[x.Name], Absent: x.Absent, State: x.State,
 			Unreachable: x.Unreachable, AwaitedSince: x.AwaitedSince})

@@ -20,11 +20,16 @@ import (
 )
 
 // hooks returns a Go function for each hook listed in names. Each function calls the user's method in the parent.
-func (p *parent) hooks(names []string) (h federated.Hooks) {
+// If belowQuorum is true, configure may choose fewer clients than closing.quorum.
+func (p *parent) hooks(names []string, belowQuorum bool) (h federated.Hooks) {
 	if slices.Contains(names, "configure") {
 		h.Configure = func(ctx context.Context, q *round.Question) (round.Choice, error) {
 			result, err := p.callServer(ctx, call{Method: "configure", Round: q.Round, Clients: q.Clients}, nil)
-			if bad := result.Choice.Check(p.spec.Places(), p.spec.StragglerPolicy(), p.spec.IsPrivate()); err == nil && bad != nil {
+			policy := p.spec.StragglerPolicy()
+			if belowQuorum {
+				policy.Quorum = 0
+			}
+			if bad := result.Choice.Check(p.spec.Places(), policy, p.spec.IsPrivate()); err == nil && bad != nil {
 				err = attach.ErrUsage.Wrap(bad)
 			}
 			return result.Choice, err
@@ -60,7 +65,7 @@ func (p *parent) steer(ctx context.Context, q *steerRequest) (r attach.None, err
 	if err != nil {
 		return r, err
 	}
-	hooks := p.hooks(q.Hooks)
+	hooks := p.hooks(q.Hooks, false)
 	if err := hooks.Check(rec.Spec); err != nil {
 		return r, attach.ErrUsage.Wrap(err)
 	}

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"context"
 
 	"tributary/cmd/internal/sitelink"
@@ -17,7 +18,7 @@ type submitRequest struct {
 func (p *parent) submitFederated(ctx context.Context, q *submitRequest) (training.Opened, error) {
 	described, initial, err := p.newFederatedJob(q.Job)
 	if err == nil {
-		err = checkCorrects(described.Spec, q.Corrects)
+		err = cmp.Or(described.Spec.OnCluster(), checkCorrects(described.Spec, q.Corrects))
 	}
 	if err == nil && sitelink.IsServed(ctx, comm.Raw(p.Control), described.Name) {
 		err = nameServed(described.Name)

@@ -157,7 +157,7 @@ func LastLines(file *os.File) iter.Seq[[]byte] {
 		if err != nil {
 			return
 		}
-		for _, size := range []int64{16 << 10, 2 << 20} {
+		for _, size := range []int64{16 << 10, 2 << 20, 32 << 20} {
 			b := make([]byte, min(st.Size(), size))
 			n, _ := file.ReadAt(b, st.Size()-int64(len(b))) // a file that has shrunk returns fewer bytes
 			for _, line := range slices.Backward(bytes.Split(bytes.TrimSpace(b[:n]), []byte{'\n'})) {

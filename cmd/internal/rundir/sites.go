@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -18,6 +19,11 @@ const SiteStatusFile = "site-status.json"
 type SiteStatus struct {
 	Round uint64 `json:"round"` // the round in progress; 0 while the final model is offered
 	Sites []Site `json:"sites"` // by number
+	// Deadline and Quorum are the job's fields of the section closing.
+	Deadline job.Duration `json:"deadline,omitempty"`
+	Quorum   int          `json:"quorum,omitempty"`
+	// EvaluatesOnly says that the job has zero rounds.
+	EvaluatesOnly bool `json:"evaluates_only,omitempty"`
 }
 
 // Site is one site in a [SiteStatus].
@@ -69,17 +75,34 @@ func (s *SiteStatus) Wait(now time.Time) *watch.Wait {
 		w.Text += ", to fetch the final model"
 		return w
 	}
-	w.Text += fmt.Sprintf(", in round %d", s.Round)
+	if s.EvaluatesOnly {
+		w.Text += ", to evaluate the initial model"
+	} else {
+		w.Text += fmt.Sprintf(", in round %d", s.Round)
+	}
 	w.Hint = s.wayOut(awaited[:max(len(unreachable), 1)])
+	switch deadline := time.Duration(s.Deadline); {
+	case s.isBeforeDeadline(now):
+		w.Hint = fmt.Sprintf("The run continues at its deadline of %v if it has its quorum of %d", deadline, s.Quorum)
+	case deadline > 0:
+		w.Hint = fmt.Sprintf("The deadline of %v has passed without the quorum of %d. %s, or with a smaller quorum", deadline, s.Quorum, w.Hint)
+	}
 	return w
 }
 
+// isBeforeDeadline reports whether the run has a deadline that none of the awaited sites has reached.
+func (s *SiteStatus) isBeforeDeadline(now time.Time) bool {
+	return s.Deadline > 0 && !slices.ContainsFunc(s.Sites, func(x Site) bool {
+		return !x.AwaitedSince.IsZero() && now.Sub(x.AwaitedSince) > time.Duration(s.Deadline)+time.Second // The file may be a second old.
+	})
+}
+
 // Level returns how serious the run's wait is.
-func (s *SiteStatus) Level() watch.Level {
+func (s *SiteStatus) Level(now time.Time) watch.Level {
 	switch {
-	case len(s.awaited(true)) > 0:
+	case len(s.awaited(true)) > 0 && !s.isBeforeDeadline(now):
 		return watch.Stuck
-	case len(s.awaited(false)) > 0:
+	case len(s.awaited(true))+len(s.awaited(false)) > 0:
 		return watch.Late
 	}
 	return watch.Fine

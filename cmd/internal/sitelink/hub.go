@@ -24,6 +24,8 @@ type HubOptions struct {
 	Greeting []byte
 	// Timeout is how long a silent process keeps its name from another one that does not ask to replace it.
 	Timeout time.Duration
+	// Deadline, unless it is 0, is how long a call should take. The hub only reports the calls that take longer.
+	Deadline time.Duration
 }
 
 // Hub is the script's end of the links to all sites. Its methods may be called concurrently.
@@ -99,7 +101,7 @@ func (h *Hub) Call(ctx context.Context, site int, parts []pieces.Value, room Roo
 		h.latest++
 		c.outgoing = outgoing{h.latest, parts}
 		s.call = c
-		if s.process.ready {
+		if s.process.ready && s.isReachable(h.now()) { // A silent process gets the offer with its next heartbeat.
 			c.offer(h.sender(s), math.MaxUint64, s.process.holds)
 		}
 	})

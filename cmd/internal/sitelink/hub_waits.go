@@ -33,15 +33,34 @@ type News struct {
 // sayBusy is how long a call may take before a site that is connected counts as awaited.
 const sayBusy = time.Minute
 
+// busyAfter returns [sayBusy], or less if the calls have an earlier deadline.
+func (h *Hub) busyAfter() time.Duration {
+	if h.opts.Deadline == 0 {
+		return sayBusy
+	}
+	return min(sayBusy, h.opts.Deadline+time.Second) // A call that is cancelled at its deadline is not awaited.
+}
+
+// Reachable reports whether a site has a process that answers.
+func (h *Hub) Reachable(site int) (reachable bool) {
+	h.whileOpen(func() { reachable = h.seats[site].isReachable(h.now()) })
+	return reachable
+}
+
+func (s *seat) isReachable(now time.Duration) bool {
+	_, unreachable := s.state(now)
+	return !unreachable
+}
+
 // News returns the sites' states, and the events since its previous call. A wait is long after seconds if a site is
-// unreachable, and otherwise after a minute.
+// unreachable, and otherwise after a minute or the deadline.
 func (h *Hub) News() (n News) {
 	h.whileOpen(func() {
 		now := h.now()
 		for _, s := range h.seats {
 			state, unreachable := s.state(now)
 			n.Sites = append(n.Sites, SiteState{Name: s.name, State: state, Absent: s.absent, Unreachable: unreachable})
-			if c := s.call; c != nil && (now-c.began >= sayBusy || unreachable && now-c.began >= sayFirst) {
+			if c := s.call; c != nil && (now-c.began >= h.busyAfter() || unreachable && now-c.began >= sayFirst) {
 				n.waited = max(n.waited, now-c.began)
 			}
 			if s.event != "" {
@@ -98,7 +117,7 @@ func (h *Hub) Report(ctx context.Context, report func(News)) {
 		n, now := h.News(), h.now()
 		unreachable := slices.DeleteFunc(slices.Clone(n.Sites), func(s SiteState) bool { return !s.Unreachable || s.AwaitedSince.IsZero() })
 		hasChanged := len(unreachable) > 0 && !slices.Equal(unreachable, said) && now-saidAt >= sayFirst
-		n.WaitIsDue = hasChanged || n.waited >= sayBusy && now-saidAt >= max(sayBusy, min(n.waited/2, sayAtLeast))
+		n.WaitIsDue = hasChanged || n.waited >= h.busyAfter() && now-saidAt >= max(h.busyAfter(), min(n.waited/2, sayAtLeast))
 		if n.WaitIsDue {
 			said = unreachable
 			saidAt = now
@@ -110,10 +129,7 @@ func (h *Hub) Report(ctx context.Context, report func(News)) {
 // callsReachable reports whether a site that is reachable has a call.
 func (h *Hub) callsReachable() (found bool) {
 	h.whileOpen(func() {
-		found = slices.ContainsFunc(h.seats, func(s *seat) bool {
-			_, unreachable := s.state(h.now())
-			return s.call != nil && !unreachable
-		})
+		found = slices.ContainsFunc(h.seats, func(s *seat) bool { return s.call != nil && s.isReachable(h.now()) })
 	})
 	return found
 }

@@ -80,7 +80,7 @@ func (s *Server) rowOf(f *folder) row {
 		folder: f, settings: &settings}
 	if e.live {
 		sites := f.sites(true)
-		r.Level = sites.Level()
+		r.Level = sites.Level(time.Now())
 	}
 	for _, v := range s.lastRounds.get(f, rundir.RoundsFile, func() []measure.Value { return lastRoundValues(f) }) {
 		if _, listed := measure.Find(r.Measures, v.Name); !listed {

@@ -30,7 +30,8 @@ type message struct {
 	Status   status          `json:"status"`
 	News     watch.News      `json:"news"`
 	Rounds   *roundNews      `json:"rounds,omitempty"`
-	Sites    []rundir.Site   `json:"sites,omitempty"` // the real sites of a run of run_server, by number
+	Sites    []rundir.Site   `json:"sites,omitempty"`   // the real sites of a run of run_server, by number
+	Results  *siteTable      `json:"results,omitempty"` // nil unless it has changed
 }
 
 // status is a [watch.Status] with only as many workers and nodes as a page shows: those that delay the job most.
@@ -74,10 +75,11 @@ func costliest[T any](all []T, cost func(T) float64) []T {
 
 // seen records how much of a run has been sent to a viewer.
 type seen struct {
-	mark   watch.Mark
-	rounds uint64
-	last   message
-	sent   time.Time
+	mark    watch.Mark
+	rounds  uint64
+	results int // see [siteResults.version]
+	last    message
+	sent    time.Time
 }
 
 // calm is the minimum time between two messages about a live run, unless the severity of its status changes. The limit
@@ -112,9 +114,13 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	if m.Rounds != nil {
 		v.rounds = r.rounds.newest
 	}
+	if results := &r.rounds.results; m.News.Whole || v.results != results.version {
+		m.Results = results.table(r.rounds.clients)
+		v.results = results.version
+	}
 	m.Last = r.over || !m.Live && m.Reading == 1
 	ok = first || m.Live || m.Last != v.last.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading ||
-		m.Say != v.last.Say
+		m.Say != v.last.Say || m.Results != nil
 	v.last = m
 	return m, ok
 }
@@ -172,7 +178,7 @@ func (r *run) say() watch.Verdict {
 	default:
 		v.Text = "Running"
 		if w := s.WaitingFor; w != nil {
-			v = watch.Verdict{Level: r.sites.Level(), Text: fmt.Sprintf("Waiting for %s, for %s now", w.Text, watch.Span(w.Seconds)), Hint: w.Hint}
+			v = watch.Verdict{Level: r.sites.Level(time.Now()), Text: fmt.Sprintf("Waiting for %s, for %s now", w.Text, watch.Span(w.Seconds)), Hint: w.Hint}
 		}
 	}
 	if v.Command != "" && r.folder.launched {

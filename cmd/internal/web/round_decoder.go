@@ -28,9 +28,9 @@ func (d *roundDecoder) decode(line []byte) (watch.Round, bool) {
 	if d.failed || len(d.rest) > 0 {
 		var slow watch.Round
 		err := json.Unmarshal(line, &slow)
-		return slow, err == nil && slow.Round > 0
+		return slow, err == nil && isRound(&slow)
 	}
-	return x, x.Round > 0
+	return x, isRound(&x)
 }
 
 // field reads the value of one key of a round.

@@ -35,6 +35,7 @@ type rounds struct {
 	newest  uint64
 	clients int
 	drawn   map[int]bool
+	results siteResults
 
 	reported []measure.Value // the latest metrics that the job's own client processes reported
 }
@@ -50,24 +51,17 @@ type roundNews struct {
 }
 
 // read parses the new lines of rounds.jsonl. Each round adds a column to the grid, and its metrics to the curves in h.
-func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
+// It reports whether lines that it has read before are gone, as they are when a study resumes from its latest save.
+func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) (anew bool) {
 	r.clients, _, _ = spec.Population()
-	r.tail.read(f, func(line []byte) {
-		var x struct {
-			Round   uint64 `json:"round"`
-			Clients []struct {
-				Client  int    `json:"client"`
-				Outcome string `json:"outcome"`
-			} `json:"clients"`
-			Loss     float64         `json:"loss"`
-			Accuracy float64         `json:"accuracy"`
-			Measures []measure.Value `json:"measures"`
-
-			*watch.Judged
-			FitMetrics    map[string]float64 `json:"fit_metrics"`
-			ClientMetrics map[string]float64 `json:"client_metrics"`
+	return r.tail.read(f, func(line []byte) {
+		var x watch.Round
+		if json.Unmarshal(line, &x) != nil || !isRound(&x) {
+			return
 		}
-		if json.Unmarshal(line, &x) != nil || x.Round == 0 {
+		r.results.add(&x)
+		if x.Round == 0 { // The initial model has no place in the curves or in the grid.
+			r.reported = x.ClientValues()
 			return
 		}
 		if x.Loss != 0 { // It is 0 if the round is private, or if no client has reported one.
@@ -82,7 +76,7 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
 			h.Add(x.Measures[0].Name, 1, x.Round, 0, x.Measures[0].Value)
 		}
 		if spec.HasRegisteredClients() || spec.HasOwnNodes() {
-			r.addClientValues(h, &watch.Round{Round: x.Round, Judged: x.Judged, FitMetrics: x.FitMetrics, ClientMetrics: x.ClientMetrics})
+			r.addClientValues(h, &x)
 		}
 		c, outcomes := column{Round: x.Round, Clients: []int{}}, []byte{}
 		for _, d := range x.Clients {
@@ -99,6 +93,9 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
 		r.add(c)
 	})
 }
+
+// isRound reports whether a decoded line is a round, or the clients' evaluation of the initial model.
+func isRound(x *watch.Round) bool { return x.Round > 0 || x.Judged != nil }
 
 // addClientValues adds the metrics that registered clients reported in round x to the curves, and keeps the latest.
 func (r *rounds) addClientValues(h *watch.History, x *watch.Round) {

@@ -100,12 +100,16 @@ func (r *run) readFolder(brief bool) {
 		r.sought = time.Now()
 		r.live, r.hangUp = r.server.Dial(r.folder.at())
 	}
-	if brief {
-		return
-	}
-	if r.metrics.read(r.folder, r.measured) {
+	if !brief && r.readHistory() {
 		r.forget()
-		r.metrics.read(r.folder, r.measured)
+		r.readHistory()
+	}
+}
+
+// readHistory reads the new lines of the run's files. It reports whether a file has been replaced or truncated.
+func (r *run) readHistory() (anew bool) {
+	if r.metrics.read(r.folder, r.measured) {
+		return true
 	}
 	r.events.read(r.folder, func(line []byte) {
 		var e watch.Event
@@ -113,7 +117,7 @@ func (r *run) readFolder(brief bool) {
 			r.history.Note(e)
 		}
 	})
-	r.rounds.read(r.folder, r.spec, &r.history)
+	return r.rounds.read(r.folder, r.spec, &r.history)
 }
 
 func (r *run) close() {

@@ -12,7 +12,8 @@ const (
 	pieceBytes = 256 << 10
 	lastBytes  = 256 // the most that tail.last holds
 	// maxLine limits the length of a line, because the files are not trusted. Longer lines are skipped.
-	maxLine = 1 << 20
+	// A round in which 10,000 clients report all the metrics that they may has 12 MB.
+	maxLine = 16 << 20
 	// readFor limits the duration of one call of [tail.read]. The page fills in over several calls if a file is long.
 	readFor = 150 * time.Millisecond
 )

@@ -66,7 +66,7 @@ func (t *traceFile) addMetric(line []byte) {
 // addRound adds a line of the rounds file.
 func (t *traceFile) addRound(line []byte) {
 	x, ok := t.decoder.decode(line)
-	if !ok {
+	if !ok || x.Round == 0 {
 		return
 	}
 	if x.Round <= t.round {

@@ -28,3 +28,14 @@ def with_metrics(rounds: list[dict[str, Any]]) -> list[dict[str, Any]]:
                 if key not in taken:
                     one[key] = value
     return rounds
+
+
+def client_evaluations(rounds: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Returns a flat dict for each evaluation by one client. A metric whose name is taken gets the prefix `client_`."""
+    rows = []
+    for one in rounds:
+        for evaluation in one.get("client_evaluations") or ():
+            row = {"round": one["round"], **evaluation}
+            metrics = row.pop("metrics", {})
+            rows.append({**row, **{"client_" + name if name in row else name: x for name, x in metrics.items()}})
+    return rows

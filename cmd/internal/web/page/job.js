@@ -5,6 +5,7 @@ import { Chart, Cursor } from './chart.js';
 import { Run, Stream, Sentence, tab, link } from './stream.js';
 import { river } from './river.js';
 import { Rounds } from './rounds.js';
+import { Sites } from './sites.js';
 
 const drawn = { silent: true, halt: true, failover: true, rollback: false, move: false, back: false }; // events on the curves: is it bad?
 
@@ -13,13 +14,13 @@ export function jobPage(main, id) {
   const loss = new Chart('training loss', { height: 'tall', format: figure, wide: true, cursor });
   const judged = new Chart('', { height: 'low', format: figure, cursor });
   const speed = new Chart('steps per second', { height: 'low', format: rate, zero: true, time: true });
-  const top = el('section', { class: 'card top' }), learners = card(), clients = card(), consortium = card(), tables = card(), metrics = card(), flow = card(), events = card(), places = card();
+  const top = el('section', { class: 'card top' }), learners = card(), clients = card(), tables = card(), metrics = card(), flow = card(), events = card(), places = card();
   const done = el('i', {}), cut = el('u', { title: 'latest checkpoint' }), bar = el('div', { class: 'bar', role: 'progressbar', 'aria-label': 'steps made' }, done, cut);
   const head = el('div', {}), big = el('div', { class: 'big' }), facts = el('p', { class: 'facts' });
-  const rounds = new Rounds();
+  const rounds = new Rounds(), consortium = new Sites();
   top.append(head, big, bar, facts);
   const charts = el('div', { class: 'charts' }, loss.box, judged.box, speed.box), below = el('div', { class: 'below' }, flow, events);
-  main.replaceChildren(top, say.box, consortium, charts, rounds.box, metrics, tables, clients, learners, below, places);
+  main.replaceChildren(top, say.box, charts, consortium.box, rounds.box, metrics, tables, clients, learners, below, places);
 
   function show(m) {
     const s = m.status, unit = m.unit, part = s.steps ? s.step / s.steps : 0, going = m.live && s.state === 'running';
@@ -59,9 +60,7 @@ export function jobPage(main, id) {
     clients.hidden = !m.live || !s.clients;
     const sites = (s.clients || []).map((c) => [c.name, int(c.number), c.state]);
     fill(clients, sites, () => [el('h2', {}, 'registered clients'), el('div', { class: 'scroll' }, el('table', {}, row('th', ['name', 'number', 'state']), sites.map((x) => row('td', x))))]);
-    consortium.hidden = !m.sites;
-    const members = (m.sites || []).map((x, i) => [x.name, int(i), x.last_round ? int(x.last_round) : 'none', [x.absent && 'absent', x.awaited_since && 'awaited', x.state].filter(Boolean).join(', ')]);
-    fill(consortium, members, () => [el('h2', {}, 'sites'), el('div', { class: 'scroll' }, el('table', {}, row('th', ['name', 'number', 'last round', 'state']), members.map((x) => row('td', x))))]);
+    consortium.show(m);
     const e = m.live && s.embeddings, mb = (bytes) => rate(bytes / 1e6);
     tables.hidden = !e;
     if (e) fill(tables, e, () => [el('h2', {}, `embeddings, ${whole(e.used_ratio)} of ${mb(e.limit_bytes)} MB`), el('div', { class: 'scroll' }, el('table', {}, row('th', ['table', 'rows', 'MB']),
