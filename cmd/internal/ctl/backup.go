@@ -25,6 +25,9 @@ type BackupCmd struct {
 
 // Run reads the checkpoint's files from the servers and writes the backup.
 func (c *BackupCmd) Run(ctx context.Context) error {
+	if namesStudy(&c.ClusterFlags, c.Job) {
+		return errBackupOfStudy(c.Job)
+	}
 	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
@@ -39,7 +42,7 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
-			return err
+			return explainUnstored(ctx, link, c.Job, err)
 		}
 		stored, err := a.Get(limited, admin.JobKey(c.Job))
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/rundir"
 	"tributary/watch"
 )
 
@@ -67,6 +68,9 @@ func locate(flags *follow.ClusterFlags, q query) (location, error) {
 // locateFolder never falls back to a cluster, in which a job of the same name would be another job.
 func locateFolder(flags *follow.ClusterFlags, q query) (location, error) {
 	run, job, err := localrun.At(*q.job)
+	if err != nil && rundir.IsStudy(*q.job) {
+		err = errStudyHasNoCluster(*q.job)
+	}
 	if err != nil {
 		return location{}, err
 	}

@@ -47,6 +47,9 @@ type ModelCmd struct {
 
 // Run fetches the job's model from the servers, evaluates it and writes it to a file.
 func (c *ModelCmd) Run(ctx context.Context) error {
+	if namesStudy(&c.ClusterFlags, c.Job) {
+		return c.takeStudy(c.Job)
+	}
 	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
@@ -64,7 +67,7 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
-			return err
+			return explainUnstored(ctx, link, c.Job, err)
 		}
 		return c.take(ctx, link, a, rec)
 	})

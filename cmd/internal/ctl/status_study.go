@@ -14,25 +14,15 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/sitelink"
 	"tributary/watch"
 )
 
-// isStudy reports whether dir is the folder of a run of tributary.simulate or tributary.run_server.
-func isStudy(dir string) bool {
-	spec, err := rundir.ReadJob(dir)
-	return err == nil && spec.CallsClients() && rundir.Exists(filepath.Join(dir, rundir.LockFile)) && !rundir.Exists(filepath.Join(dir, rundir.PortFile))
-}
-
 // namesStudy reports whether the argument means the folder of a study. Without a slash it could also be a job's name,
 // which wins over a study that has ended.
 func (c *StatusCmd) namesStudy() bool {
-	if !isStudy(c.Job) {
-		return false
-	}
-	return localrun.IsPath(c.Job) || rundir.Locked(c.Job) || !c.NamesCluster() && localrun.Find(c.Job) == nil && !listens(defaultBroker)
+	return namesStudy(&c.ClusterFlags, c.Job) || rundir.IsStudy(c.Job) && rundir.Locked(c.Job)
 }
 
 // printUnstored handles the error with which the cluster's store has answered for the job.
@@ -40,8 +30,8 @@ func (c *StatusCmd) printUnstored(ctx context.Context, link *cli.Link, err error
 	switch {
 	case !errors.Is(err, admin.ErrNoJob):
 	case sitelink.IsServed(ctx, link.NATS(), c.Job):
-		return fmt.Errorf("the server of job %q is tributary.run_server: run tributary status on that script's machine, with the run's folder in place of the name", c.Job)
-	case isStudy(c.Job):
+		return errServed(c.Job)
+	case rundir.IsStudy(c.Job):
 		return c.printStudy(cli.Out)
 	}
 	return c.printHalted(err)

@@ -21,6 +21,9 @@ type StopCmd struct {
 
 // Run asks the coordinator to stop and waits until the checkpoint is recorded.
 func (c *StopCmd) Run(ctx context.Context) error {
+	if namesStudy(&c.ClusterFlags, c.Job) {
+		return stopStudy(c.Job)
+	}
 	q := query{job: &c.Job}
 	if c.WaitIsExplicit() && !localrun.IsPath(c.Job) {
 		q.instead = startAgain
@@ -77,7 +80,7 @@ func (c *StopCmd) stop(ctx context.Context) (s watch.Status, err error) {
 	err = c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
-			return err
+			return explainUnstored(ctx, link, c.Job, err)
 		}
 		return c.KeepSteps(ctx, link, a, []*job.Record{rec}, func(ctx context.Context) error {
 			patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)

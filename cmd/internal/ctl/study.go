@@ -1,0 +1,108 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/sitelink"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/watch"
+)
+
+// namesStudy reports whether a command's argument means the folder of a study. Without a slash it could also be a job's
+// name, which wins if there is a cluster or a run to ask.
+func namesStudy(flags *follow.ClusterFlags, arg string) bool {
+	if !rundir.IsStudy(arg) {
+		return false
+	}
+	return localrun.IsPath(arg) || !flags.NamesCluster() && localrun.Find(arg) == nil && !listens(defaultBroker)
+}
+
+// explainUnstored improves the error with which the cluster's store has answered for a job, if a study has that name.
+func explainUnstored(ctx context.Context, link *cli.Link, name string, err error) error {
+	switch {
+	case !errors.Is(err, admin.ErrNoJob):
+	case rundir.IsStudy(name):
+		return fmt.Errorf("the cluster has no job %q: for the study in the folder of that name, write ./%[1]s", name)
+	case sitelink.IsServed(ctx, link.NATS(), name):
+		return errServed(name)
+	}
+	return err
+}
+
+func errServed(name string) error {
+	return fmt.Errorf("the server of job %q is tributary.run_server: run this command on that script's machine, with the run's folder in place of the name", name)
+}
+
+// errStudyHasNoCluster is the answer of the commands that cannot work on the study in dir.
+func errStudyHasNoCluster(dir string) error {
+	return fmt.Errorf("%s holds a study, which its script controls, and this command needs a job of a cluster; "+
+		"the commands status, model and web read the folder. %s", dir, rundir.ResumeScript)
+}
+
+// takeStudy saves the latest model of the study in dir.
+func (c *ModelCmd) takeStudy(dir string) error {
+	spec, err := rundir.ReadJob(dir)
+	if err != nil {
+		return err
+	}
+	if c.State {
+		return fmt.Errorf("the optimizer's state of a study stays in its folder: leave out --state, or resume a copy of %s with more rounds", dir)
+	}
+	rec := job.NewRecord(spec, nil)
+	c.Out = cmp.Or(c.Out, spec.Name+".safetensors")
+	if err := cmp.Or(c.check(rec), rundir.CheckOutput(&c.Out)); err != nil {
+		return err
+	}
+	pipe, err := plan.CompileAlone(rec)
+	if err != nil {
+		return err
+	}
+	saved, err := rundir.ReadStudyModel(dir, pipe.Layout, spec.IsPrivate())
+	if err != nil {
+		return err
+	}
+	model := &results.Model{Pipeline: pipe, Params: saved.Params, Step: saved.Round, Privacy: saved.Privacy}
+	if err := c.save(model, rec); err != nil {
+		return err
+	}
+	if s, err := readStudy(dir); err == nil && s.State == watch.Running && s.Step > saved.Round {
+		cli.Waiting(fmt.Sprintf("the study has completed round %d, and its latest save is from round %d; Ctrl-C in its script saves the rest", s.Step, saved.Round))
+	}
+	return c.report(model, rec, nil)
+}
+
+// stopStudy says how to stop the study in dir, or where it has ended.
+func stopStudy(dir string) error {
+	s, err := readStudy(dir)
+	if err != nil {
+		return err
+	}
+	if s.State == watch.Running {
+		return fmt.Errorf("the study in %s ends with its script: press Ctrl-C there, or send the script SIGTERM, which saves the completed rounds. %s", dir, rundir.ResumeScript)
+	}
+	line := fmt.Sprintf("job %q is %s at round %d of %d", s.Job, s.State, s.Step, s.Steps)
+	if s.State != watch.Finished {
+		line += ". " + rundir.ResumeScript
+	}
+	fmt.Fprintln(cli.Out, line)
+	return nil
+}
+
+// errBackupOfStudy says how to back up the study in dir.
+func errBackupOfStudy(dir string) error {
+	how := "copy " + dir
+	if rundir.Locked(dir) {
+		how = fmt.Sprintf("end its script with Ctrl-C, copy %s, and run the script again with resume=True", dir)
+	}
+	return fmt.Errorf("the backup of a study is a copy of its folder: %s; real sites that use client_state() must copy their state= folders at the same time", how)
+}
