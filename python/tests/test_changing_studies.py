@@ -40,7 +40,7 @@ class Hospital(Counter):
         return 1.0, 1, {}
 
 
-class Consortium(InFolder):
+class WithTLS(InFolder):
     NAMES = ["north", "south", "west", "east"]
 
     def start_broker_with_tls(self):
@@ -54,6 +54,8 @@ class Consortium(InFolder):
         self.addCleanup(broker.wait)
         self.addCleanup(broker.kill)
 
+
+class Consortium(WithTLS):
     def site(self, name):
         client = Hospital(self.NAMES.index(name))
         return in_thread(tributary.run_client, "study", client, state="states", creds=f"keys/{name}.creds", replace=True, **self.access)
