@@ -11,7 +11,7 @@ from ._loop.tensors import Round
 from ._tables.tables import refuse_tables
 from .batches import loader
 from .learner import Learner
-from .model import tensors_of, unwrap
+from .model import gradient_dtype, tensors_of, unwrap
 from .torch import OuterOptimizer
 
 
@@ -89,6 +89,9 @@ class DiLoCo:
         self._round.done, self._round.ahead = 0, last and self.overlap > 0 and self._loop.due.step + 1 < outer.steps
         pulls, self._loop.tensors.installed = self._loop.due.pulls, None  # the model has no version's parameters
         kept = [p.grad for p in parameters]
+        other_types = [(p, p.grad_dtype) for p in parameters if gradient_dtype(p) != p.dtype]
+        for p, _ in other_types:  # The outer gradient is a change of the parameter, and keeps the parameter's type.
+            p.grad_dtype = None
         for p, s in zip(parameters, self._round.start):
             p.grad = s - p
         losses, self._losses = self._losses, []
@@ -97,6 +100,8 @@ class DiLoCo:
         finally:
             for p, g in zip(parameters, kept):
                 p.grad = g
+            for p, dtype in other_types:
+                p.grad_dtype = dtype
         if self._round.ahead:  # what comes next, if nothing happens
             self._loop.due.assume_next_step()
             return

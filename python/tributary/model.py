@@ -69,6 +69,21 @@ def real(t: torch.Tensor) -> torch.Tensor:
     return torch.view_as_real(t.detach().resolve_conj()) if t.is_complex() else t
 
 
+def gradient_dtype(p: torch.Tensor) -> torch.dtype:
+    """Returns the type of a parameter's gradient, which newer versions of torch let a script choose."""
+    return (getattr(p, "grad_dtype", None) if p.is_leaf else None) or p.dtype
+
+
+def zero_gradient(p: torch.Tensor) -> torch.Tensor:
+    """Returns zeros that torch accepts as a parameter's gradient."""
+    return torch.zeros_like(p, dtype=gradient_dtype(p))
+
+
+def is_narrow(p: torch.Tensor) -> bool:
+    """Reports whether a parameter and its gradient are both bfloat16, so that they may travel in that type."""
+    return p.dtype == gradient_dtype(p) == torch.bfloat16
+
+
 def first_value(t: torch.Tensor) -> np.ndarray:
     """The tensor as a numpy array of float32."""
     return real(t.detach()).to("cpu", torch.float32).numpy()

@@ -14,7 +14,7 @@ import torch
 from .._base.collectives import lend
 from .._base.probing import probing
 from ..errors import Invalid
-from ..model import real
+from ..model import real, zero_gradient
 from ..seeds import states_of
 from ..session import Views
 from ..site import Alone
@@ -254,7 +254,7 @@ class Closure:
         site = self._member.site
         if isinstance(site, Alone) or site.size == 1:
             return gradients
-        dense = [torch.zeros_like(p) if g is None else g.contiguous() for p, g in zip(self._parameters, gradients)]
+        dense = [zero_gradient(p) if g is None else g.contiguous() for p, g in zip(self._parameters, gradients)]
         for g in dense:
             torch.distributed.all_reduce(lend(real(g)), group=site.group)
         return [g / site.size for g in dense]

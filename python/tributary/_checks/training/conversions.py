@@ -1,9 +1,7 @@
 """Notices that a script converts bfloat16 parameters after it has made the optimizer."""
 
-import torch
-
 from ..._loop.member import Member
-from ...model import Named
+from ...model import Named, is_narrow
 from .check import Check
 
 CONVERTED_PROTOCOL = 13  # Older workers know no job that rounds these parameters.
@@ -16,10 +14,10 @@ class Conversions(Check):
         self._member = member
         self._narrow: Named = {}
         if member.session is not None and member.worker.protocol >= CONVERTED_PROTOCOL:
-            self._narrow = {name: p for name, p in parameters.items() if p.dtype == torch.bfloat16}
+            self._narrow = {name: p for name, p in parameters.items() if is_narrow(p)}
 
     def sending(self) -> None:
-        converted = next((name for name, p in self._narrow.items() if p.dtype != torch.bfloat16), None)
+        converted = next((name for name, p in self._narrow.items() if not is_narrow(p)), None)
         if converted is not None:
             self._narrow = {}
             self._member.worker.ask("converted", name=converted)

@@ -1,0 +1,31 @@
+# The other workflow takes its packages from conda-forge, which gets new releases later than pip does.
+name: Newest torch and frameworks
+
+on:
+  schedule:
+    - cron: "43 4 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  python:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - name: Install the newest releases
+        run: |
+          pip install --no-cache-dir --upgrade torch numpy transformers accelerate datasets pytorch-lightning \
+            pyarrow cloudpickle distributed mypy
+          pip list
+      - run: make test-python-current CURRENT_PYTHON=python
