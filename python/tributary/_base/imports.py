@@ -13,36 +13,40 @@ def after_import(name: str, hook: Hook) -> None:
     if name in sys.modules:
         hook(sys.modules[name])
         return
-    _finder.hooks[name] = hook
+    _finder.hooks.setdefault(name, []).append(hook)
     if _finder not in sys.meta_path:
         sys.meta_path.insert(0, _finder)
 
 
 class _Finder:
-    """Lets the other finders find a module, and adds the module's hook to its loader."""
+    """Lets the other finders find a module, and adds the module's hooks to its loader."""
 
     def __init__(self) -> None:
-        self.hooks: dict[str, Hook] = {}
+        self.hooks: dict[str, list[Hook]] = {}
 
     def find_spec(
         self, name: str, path: Optional[Sequence[str]] = None, target: Optional[types.ModuleType] = None
     ) -> Optional[importlib.machinery.ModuleSpec]:
-        hook = self.hooks.pop(name, None)  # The search below comes to this finder again.
-        if hook is None:
+        hooks = self.hooks.pop(name, None)  # The search below comes to this finder again.
+        if hooks is None:
             return None
         finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
-        spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+        try:
+            spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+        finally:
+            self.hooks[name] = hooks  # A search need not lead to an import.
         # Any other kind of loader may serve several modules.
         if spec is not None and isinstance(spec.loader, importlib.machinery.SourceFileLoader):
-            _add_hook(spec.loader, hook)
+            _add_hooks(spec.loader, hooks)
         return spec
 
 
-def _add_hook(loader: Any, hook: Hook) -> None:
+def _add_hooks(loader: Any, hooks: list[Hook]) -> None:
     def exec_module(module: types.ModuleType) -> None:
         del loader.exec_module
         loader.exec_module(module)
-        hook(module)
+        while hooks:
+            hooks.pop(0)(module)
 
     loader.exec_module = exec_module
 

@@ -1,0 +1,74 @@
+"""Named locks that the processes of a machine or of a shared folder take in one empty file."""
+
+import contextlib
+import errno
+import fcntl
+import hashlib
+import os
+import weakref
+
+
+class LockFile:
+    """Locks one byte for each name. The last process that closes the file removes it.
+
+    As with `LeadFile`, the locks end with their process, and forked processes do not inherit them. A process must not
+    open one path twice, because closing either descriptor would drop all of its locks.
+    """
+
+    def __init__(self, path: str) -> None:
+        """Raises OSError if the folder cannot be written, or if its file system has no locks."""
+        self._fd = _open(path)
+        self.close = weakref.finalize(self, _close, self._fd, path, os.getpid())
+
+    def try_lock(self, name: object, shared: bool = False) -> bool:
+        """Takes a lock unless another process prevents that, and reports whether it did."""
+        try:
+            fcntl.lockf(self._fd, fcntl.LOCK_NB | (fcntl.LOCK_SH if shared else fcntl.LOCK_EX), 1, _byte_of(name))
+        except OSError as e:
+            if e.errno not in (errno.EACCES, errno.EAGAIN):
+                raise
+            return False
+        return True
+
+    def unlock(self, name: object) -> None:
+        """Releases a lock."""
+        fcntl.lockf(self._fd, fcntl.LOCK_UN, 1, _byte_of(name))
+
+    def mark(self, name: object) -> None:
+        """Sets a mark, which lasts as long as this process. No other process may have set it."""
+        fcntl.lockf(self._fd, fcntl.LOCK_EX, 1, _byte_of(name))
+
+    def is_marked(self, name: object) -> bool:
+        """Reports whether another process has set a mark."""
+        if not self.try_lock(name, shared=True):
+            return True
+        self.unlock(name)
+        return False
+
+
+def _byte_of(name: object) -> int:
+    """Returns the offset of a name's lock. Byte 0 is locked by every process that has the file open."""
+    return 1 + int.from_bytes(hashlib.sha256(ascii(name).encode()).digest()[:7], "big")
+
+
+def _open(path: str) -> int:
+    while True:
+        with contextlib.ExitStack() as stack:
+            fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+            stack.callback(os.close, fd)
+            fcntl.lockf(fd, fcntl.LOCK_SH, 1)
+            with contextlib.suppress(FileNotFoundError):  # The last user may have removed the file meanwhile.
+                if os.path.samestat(os.fstat(fd), os.stat(path)):
+                    stack.pop_all()
+                    return fd
+
+
+def _close(fd: int, path: str, pid: int) -> None:
+    if os.getpid() != pid:
+        return
+    with contextlib.suppress(OSError):
+        fcntl.lockf(fd, fcntl.LOCK_UN)  # Otherwise two processes that end together would both leave the file.
+        fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
+        if os.path.samestat(os.fstat(fd), os.stat(path)):
+            os.unlink(path)
+    os.close(fd)
