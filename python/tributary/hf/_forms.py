@@ -3,12 +3,12 @@
 import abc
 import contextlib
 import functools
-import itertools
-from typing import Any, Callable, ContextManager, Iterable, Iterator, Optional
+from typing import Any, ContextManager, Iterator, Optional
 
 import torch
 
 from .. import batches
+from .._base.once import WarnOnce
 from .._frameworks.sampled import Sampled
 from .._loop.loop import Loop
 from .._loop.tensors import Round
@@ -17,6 +17,7 @@ from .._wrap.wrapping import wrap
 from ..diloco import DiLoCo
 from ..errors import Invalid
 from ..torch import Optimizer
+from ._stream import Stream
 
 
 class Form(abc.ABC):
@@ -99,7 +100,7 @@ class Ranked(Form):
         self._loop.follows = self._loop.loads = True
         self._loop.replay.allowed = False
         if isinstance(dataset, torch.utils.data.IterableDataset):
-            stream = functools.partial(Stream, dataset, size, options["collate_fn"])
+            stream = functools.partial(Stream, dataset, size, options["collate_fn"], options=options, warn=WarnOnce())
             return iter(batches.loader(self._outer, stream, size, seed, {}))
         return iter(batches.loader(self._outer, dataset, size, seed, options, every=accumulated * self._every))
 
@@ -243,43 +244,3 @@ class Fragments(Local):
 
     def _begins_repeated_round(self) -> bool:
         return self._steps + 1 >= self.job.steps * self.job.every  # the last step repeats until the job ends
-
-
-class Stream:
-    """One rank's batches of an iterable data set: every `ranks`-th.
-
-    A process that takes the rank over reads up to its position.
-    """
-
-    def __init__(self, dataset: Iterable, size: int, collate: Callable, rank: int, ranks: int) -> None:
-        self._dataset = dataset
-        self._size = size
-        self._collate = collate
-        self._rank = rank
-        self._ranks = ranks
-        self._epoch = 0
-        self._position = 0
-
-    def __iter__(self) -> Iterator:
-        if hasattr(self._dataset, "set_epoch"):
-            self._dataset.set_epoch(self._epoch)
-        examples = iter(self._dataset)
-        whole = self._size * self._ranks
-        for position in itertools.count():
-            of_all_ranks = list(itertools.islice(examples, whole))
-            if len(of_all_ranks) < whole:
-                break
-            if position >= self._position:
-                self._position = position + 1
-                yield self._collate(of_all_ranks[self._rank * self._size : (self._rank + 1) * self._size])
-        self._epoch += 1
-        self._position = 0
-
-    def state_dict(self) -> dict:
-        """Returns the position, which travels with the rank."""
-        return {"epoch": self._epoch, "position": self._position}
-
-    def load_state_dict(self, state: dict) -> None:
-        """Continues at a position."""
-        self._epoch = state["epoch"]
-        self._position = state["position"]
