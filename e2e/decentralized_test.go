@@ -69,7 +69,27 @@ func TestDecentralizedUp(t *testing.T) {
 		if got, want := digestOf(t, out), simulated(t, spec); got != want || !strings.Contains(out, "finished after 30 of 30 rounds") {
 			t.Errorf("digest %.8s, of the simulation %.8s:\n%s", got, want, out)
 		}
+		sameConsensus(t, dir, spec)
 	})
+}
+
+// sameConsensus checks that the run in dir has recorded the consensus distances of the simulation.
+func sameConsensus(t *testing.T, dir string, spec *job.Spec) {
+	t.Helper()
+	other, want, recorded := filepath.Join(t.TempDir(), "run"), map[any]float64{}, 0
+	start(t, "simulate", "ps", "simulate", write(t, spec), "--dir", other).succeeds()
+	eachLine(t, filepath.Join(other, "rounds.jsonl"), func(line map[string]any) { want[line["round"]] = line["consensus_distance"].(float64) })
+	eachLine(t, filepath.Join(dir, "metrics.jsonl"), func(line map[string]any) {
+		if got, ok := line["consensus_distance"].(float64); ok {
+			recorded++
+			if ratio := got / want[line["step"]]; !(ratio > 0.9999 && ratio < 1.0001) {
+				t.Errorf("%v: the simulation has the distance %v", line, want[line["step"]])
+			}
+		}
+	})
+	if recorded == 0 {
+		t.Error("the run has recorded no consensus distance")
+	}
 }
 
 // TestDecentralizedKilled kills the workers of the neighbouring nodes 0 and 1 together, and restarts one of them. The

@@ -35,6 +35,8 @@ type Round struct {
 	ClientEvaluations []ClientEvaluation `json:"client_evaluations,omitempty"`
 	// Amendments describes the changes of settings and sites that a resumed study has made before this round.
 	Amendments []string `json:"amendments,omitempty"`
+	// NodeDistances holds [Consensus.Nodes] in the rounds in which a decentralized job is evaluated.
+	NodeDistances []float64 `json:"node_distances,omitempty"`
 	// Unsummed names the metrics that have no sum, because the clients reported tables with different rows.
 	Unsummed []string        `json:"unsummed,omitempty"`
 	Privacy  *privacy.Report `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]

@@ -62,6 +62,7 @@ type Recorder struct {
 	took      Times     // durations of rounds
 	timeline  uint64    // the current timeline
 	speed     speed
+	distances distances
 	began     mark                      // the start of the timeline; zero if an earlier coordinator has started it
 	progress  func(steps uint64) uint64 // converts protocol steps to updates or rounds
 	rated     time.Time                 // when a rate was last written
@@ -84,6 +85,7 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
 	if p.Stride > 0 { // The job is decentralized.
 		m.losing.Unit = "round"
+		m.distances.nodes = p.Ranks
 	}
 	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
 	m.failing = map[*os.File]bool{}
@@ -205,6 +207,12 @@ func (m *Recorder) Named(step uint64, name string, x float64) {
 	name = storedName(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if node, ok := m.distances.nodeOf(name); ok {
+		if m.distances.add(step, node, x) {
+			m.metricLocked(step, watch.ConsensusDistance, m.distances.latest.Distance())
+		}
+		return
+	}
 	if m.showsLocked(name) {
 		m.newest[name] = x
 	}
@@ -310,6 +318,7 @@ func (m *Recorder) SetStatus(s watch.Status) {
 	}
 	s.MBPerSec = s.StepsPerSec / float64(m.stride) * (m.pushed*float64(m.uploads(&s)) + m.handed*float64(pulling)) / 1e6
 	s.Loss, s.Measures, s.Dir = m.loss, m.measuredLocked(), m.dir
+	s.Consensus = m.distances.latest
 	s.Accuracy, _ = measure.Find(s.Measures, measure.Accuracy.Name)
 	if s.BadLoss = m.losing.Bad(); s.Ended() {
 		s.BadLoss = nil

@@ -8,6 +8,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/measure"
 	"tributary/privacy"
+	"tributary/watch"
 )
 
 // Summary is the content of the [SummaryFile]: the final state, step, model digest and evaluation of a run.
@@ -28,6 +29,8 @@ type Summary struct {
 	Seed       uint64    `json:"seed"`
 	// Privacy is the differential privacy guarantee, or nil if the job is not private.
 	Privacy *privacy.Report `json:"privacy,omitempty"`
+	// Consensus holds the latest distances that the workers of a decentralized job have reported.
+	Consensus *watch.Consensus `json:"consensus,omitempty"`
 	// Extensible says that the [StateFile] has the final state of a finished study, which can therefore get more rounds.
 	Extensible bool `json:"extensible,omitempty"`
 }
