@@ -80,7 +80,7 @@ func TestBrowserOutcome(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	p := start(t, "up", "ps", "up", "--web", "--dir", dir, "--set", "steps=500")
 	b.open(p.address())
-	b.reads(sentence, `^Finished after 500 steps, with a test accuracy of 9[0-9]\.[0-9]+ %\nThis page ends with the run\. Look again with: *\n?ps web `+regexp.QuoteMeta(dir), patience)
+	b.reads(sentence, `^Finished after 500 steps, with a test accuracy of 9[0-9]\.[0-9]+ %; [0-9.]+ % of the test rows have the commonest class, "[0-9]"\nThis page ends with the run\. Look again with: *\n?ps web `+regexp.QuoteMeta(dir), patience)
 	p.succeeds()
 	p.says("look again     ps web ", 0)
 	b.open(start(t, "web", "ps", "web", dir).address())

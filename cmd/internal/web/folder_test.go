@@ -179,7 +179,7 @@ func TestParseMetric(t *testing.T) {
 func FuzzParseMetric(f *testing.F) {
 	f.Add([]byte(measured))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if m, ok := parseMetric(b, "accuracy"); ok && (m.Step == 0 || !slices.Contains([]string{"accuracy", "loss", "steps_per_second"}, m.Name)) {
+		if m, ok := parseMetric(b, "accuracy"); ok && (m.Step == 0 || !slices.Contains([]string{"accuracy", "loss", "steps_per_second", watch.ConsensusDistance}, m.Name)) {
 			t.Errorf("%q: %+v", b, m)
 		}
 	})

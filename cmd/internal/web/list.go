@@ -21,6 +21,8 @@ import (
 type row struct {
 	ID       string          `json:"id"`
 	State    string          `json:"state"`
+	Rule     string          `json:"rule,omitempty"`
+	Model    string          `json:"model,omitempty"`
 	Level    watch.Level     `json:"level"`
 	Accuracy float64         `json:"accuracy,omitempty"`
 	TestLoss float64         `json:"test_loss,omitempty"`
@@ -77,7 +79,7 @@ func (s *Server) rowOf(f *folder) row {
 	settings = settings.withHooks(s.hookFiles.get(f, rundir.HooksFile, f.hooks))
 	r := row{ID: f.id, State: e.State, Level: levels[e.State], Accuracy: e.Value(measure.Accuracy), TestLoss: e.Value(measure.TestLoss),
 		Measures: e.AllMeasures(), Step: e.Step, Seconds: e.Seconds, Time: e.time, Curves: e.Step > 0, Rounds: e.rounds || settings.rounds,
-		folder: f, settings: &settings}
+		Rule: settings.rule, Model: settings.model, folder: f, settings: &settings}
 	if e.live {
 		sites := f.sites(true)
 		r.Level = sites.Level(time.Now())
@@ -106,10 +108,10 @@ func (s *Server) clusterRows(ctx context.Context) (rows []row) {
 		}
 		known := &settings{}
 		if at := slices.IndexFunc(records, func(r *job.Record) bool { return r.Name == x.Job }); at >= 0 {
-			known = &settings{rounds: countsRounds(records[at].Spec), measures: records[at].Spec.Measures()}
+			known = new(settingsOf(records[at].Spec))
 		}
 		rows = append(rows, row{ID: jobID(x.Job), State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step,
-			Time: time.Now(), Curves: x.Step > 0, Rounds: known.rounds, settings: known})
+			Time: time.Now(), Curves: x.Step > 0, Rounds: known.rounds, Rule: known.rule, Model: known.model, settings: known})
 	}
 	return rows
 }

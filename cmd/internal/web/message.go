@@ -30,6 +30,7 @@ type message struct {
 	Status   status          `json:"status"`
 	News     watch.News      `json:"news"`
 	Rounds   *roundNews      `json:"rounds,omitempty"`
+	Network  *network        `json:"network,omitempty"` // It is sent only with whole curves, because it does not change.
 	Sites    []rundir.Site   `json:"sites,omitempty"`   // the real sites of a run of run_server, by number
 	Results  *siteTable      `json:"results,omitempty"` // nil unless it has changed
 }
@@ -110,6 +111,9 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	m.News = r.history.Since(v.mark, r.source)
 	m.News.Events = told(m.News.Events)
 	m.Rounds = r.rounds.since(v.rounds, m.News.Whole)
+	if m.News.Whole {
+		m.Network = networkOf(r.spec)
+	}
 	v.mark = m.News.Next
 	if m.Rounds != nil {
 		v.rounds = r.rounds.newest
@@ -162,6 +166,13 @@ func (r *run) say() watch.Verdict {
 		v.Text = fmt.Sprintf("%s%s after %d %ss", strings.ToUpper(s.State[:1]), s.State[1:], s.Step, r.unit())
 		if all := s.Measured(); len(all) > 0 {
 			v.Text += fmt.Sprintf(", with a %s of %v", all[0].Title, all[0])
+		}
+		if b := r.end.Baseline; b != nil {
+			v.Text += "; " + b.String()
+			if warning := b.Warning(); warning != "" {
+				v.Level = watch.Late
+				v.Text += "; " + warning
+			}
 		}
 		if s.State == watch.Stopped {
 			v.Hint, v.Command = "Resume with:", r.folder.resume()

@@ -9,7 +9,7 @@ import (
 // These are the metrics of a round that have fields of their own.
 var (
 	trainingLoss      = measure.Measure{Name: "loss", Title: "training loss", Better: measure.Lower}
-	consensusDistance = measure.Measure{Name: "consensus_distance", Title: "consensus distance", Better: measure.Lower}
+	consensusDistance = measure.Measure{Name: watch.ConsensusDistance, Title: "consensus distance", Better: measure.Lower}
 	worstAccuracy     = measure.Measure{Name: "worst_accuracy", Title: "worst accuracy", Unit: measure.Percent, Better: measure.Higher}
 )
 

@@ -37,7 +37,8 @@ type rounds struct {
 	drawn   map[int]bool
 	results siteResults
 
-	reported []measure.Value // the latest metrics that the job's own client processes reported
+	consensus *watch.Consensus // the latest distances of simulated nodes
+	reported  []measure.Value  // the latest metrics that the job's own client processes reported
 }
 
 // roundNews is an update for a page's grid of clients. It replaces the columns from round number From onward.
@@ -67,6 +68,9 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) (anew bool) {
 		if x.Loss != 0 { // It is 0 if the round is private, or if no client has reported one.
 			h.Add("loss", 1, x.Round, 0, x.Loss)
 		}
+		if x.Apart != nil {
+			h.Add(watch.ConsensusDistance, 1, x.Round, 0, x.Distance)
+		}
 		if x.Accuracy > 0 {
 			h.Add("accuracy", 1, x.Round, 0, x.Accuracy)
 		}
@@ -77,6 +81,12 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) (anew bool) {
 		}
 		if spec.HasRegisteredClients() || spec.HasOwnNodes() {
 			r.addClientValues(h, &x)
+		}
+		if len(x.NodeDistances) > 0 {
+			r.consensus = &watch.Consensus{Round: x.Round, Nodes: x.NodeDistances}
+		}
+		if x.Apart != nil { // Every node takes part in every round, so there is no grid.
+			return
 		}
 		c, outcomes := column{Round: x.Round, Clients: []int{}}, []byte{}
 		for _, d := range x.Clients {

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -188,6 +186,7 @@ func (r *run) ask(ctx context.Context, brief bool) {
 func (r *run) left() watch.Status {
 	s := watch.Status{Job: cmp.Or(r.end.Job, r.job), State: r.end.State, Step: r.end.Step, Steps: max(r.spec.StepCount(), r.end.Steps),
 		Accuracy: r.end.Value(measure.Accuracy), Measures: r.end.AllMeasures(), Privacy: r.end.Privacy, WaitingFor: r.sites.Wait(time.Now())}
+	s.Consensus = cmp.Or(r.rounds.consensus, r.end.Consensus)
 	if e, ok := r.history.Newest(watch.Checkpoint); ok {
 		s.Checkpoint = min(e.Step, s.Step)
 	}
@@ -234,25 +233,4 @@ func count(r *job.Record) int {
 		n += size
 	}
 	return n
-}
-
-// about returns a short description of what a job trains.
-func about(s *job.Spec, parameters int) string {
-	var parts []string
-	model := s.Model.Kind
-	for i, n := range s.Model.Hidden {
-		model += fmt.Sprintf("%c%d", " -"[min(i, 1)], n)
-	}
-	if s.Data.Name != "" {
-		model += " on " + cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
-	}
-	for _, x := range []string{model, cmp.Or(s.Strategy, s.Optimizer.Rule)} {
-		if x != "" {
-			parts = append(parts, x)
-		}
-	}
-	if parameters > 0 {
-		parts = append(parts, fmt.Sprintf("%d parameters", parameters))
-	}
-	return strings.Join(parts, ", ")
 }

@@ -13,6 +13,7 @@ import (
 
 	"tributary/cmd/internal/rundir"
 	"tributary/fedopt"
+	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/measure"
 )
@@ -25,11 +26,17 @@ const (
 
 // settings are the fields of a run's job file. The zero value stands for a file that is missing or damaged.
 type settings struct {
-	fields     map[string]string // by dotted path
-	experiment string            // a digest of all fields but seed and name
-	strategy   string            // the strategy of a federated job, whatever its hooks do
-	rounds     bool              // The job counts rounds instead of steps.
-	measures   []measure.Measure // what an evaluation of the job's model reports
+	fields      map[string]string // by dotted path
+	experiment  string            // a digest of all fields but seed and name
+	strategy    string            // the strategy of a federated job, whatever its hooks do
+	rule, model string            // see [ruleOf] and [modelOf]
+	rounds      bool              // The job counts rounds instead of steps.
+	measures    []measure.Measure // what an evaluation of the job's model reports
+}
+
+// settingsOf returns the settings of a job, without its fields.
+func settingsOf(s *job.Spec) settings {
+	return settings{rule: ruleOf(s), model: modelOf(s), rounds: countsRounds(s), measures: s.Measures()}
 }
 
 // parseSettings reads a job file. It has the fields that the file has, and also the strategy of a federated job.
@@ -42,7 +49,12 @@ func parseSettings(file []byte) settings {
 	if st, err := fedopt.Find(cmp.Or(spec.Strategy, "FedAvg")); err == nil && spec.IsFederated() {
 		fields["strategy"] = st.Name
 	}
-	s := settings{fields: map[string]string{}, strategy: fields["strategy"], rounds: countsRounds(spec), measures: spec.Measures()}
+	if spec.IsDecentralized() { // Nodes do not use the servers' optimizer.
+		maps.DeleteFunc(fields, func(path, _ string) bool { return strings.HasPrefix(path, "optimizer.") })
+	}
+	s := settingsOf(spec)
+	s.fields = map[string]string{}
+	s.strategy = fields["strategy"]
 	digest := sha256.New()
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
 		if path != "seed" && path != "name" {
@@ -65,6 +77,7 @@ func (s settings) withHooks(h rundir.Hooks) settings {
 	path, value := "hooks", h.Class
 	if h.Aggregates() {
 		path, value = "strategy", h.Strategy(s.strategy)
+		s.rule = shortened(value)
 	}
 	s.fields = maps.Clone(s.fields)
 	s.fields[path] = shortened(value)

@@ -100,8 +100,8 @@ func (t *tail) done() float64 {
 }
 
 // parseMetric parses a line of the metrics file and reports whether the page plots it. The page plots the loss, the
-// speed and the job's main measure, whose name is mainMeasure.
+// speed, the consensus distance and the job's main measure, whose name is mainMeasure.
 func parseMetric(line []byte, mainMeasure string) (rundir.Metric, bool) {
-	m, ok := rundir.ParseMetric(line, "loss", "steps_per_second", mainMeasure)
+	m, ok := rundir.ParseMetric(line, "loss", "steps_per_second", consensusDistance.Name, mainMeasure)
 	return m, ok && m.Step > 0
 }

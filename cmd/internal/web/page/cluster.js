@@ -1,5 +1,5 @@
 // The cluster: processes as boxes with what they hold of each job.
-import { el, fill, card, text, whole, percent, span, holdings } from './dom.js';
+import { el, fill, card, text, whole, percent, span, holdings, ended } from './dom.js';
 import { Stream, Sentence, tab, link } from './stream.js';
 
 export function clusterPage(main) {
@@ -10,10 +10,10 @@ export function clusterPage(main) {
     el('small', {}, holdings(h) + (h.coordinates ? ', coordinates' : '')));
   const box = (n) => el('li', { class: 'node ' + n.state }, el('b', { title: text(n.name) }, n.name), el('small', { class: 'state' }, n.seconds ? `${n.state} for ${span(n.seconds)}` : n.state),
     el('small', {}, n.role + (n.address ? ' at ' + n.address : '')), n.holds.length ? el('ul', {}, n.holds.map(held)) : null);
-  const worker = (w) => el('tr', {}, el('td', {}, w.name), el('td', { class: w.alive ? '' : 'stuck' }, w.alive ? 'alive' : `silent for ${span(w.silent_seconds)}`), el('td', { class: 'n' }, (w.ranks || []).slice(0, 8).join(', ') + ((w.ranks || []).length > 8 ? ', …' : '')),
+  const worker = (w, s) => el('tr', {}, el('td', {}, w.name), el('td', { class: w.alive || ended(s) ? '' : 'stuck' }, w.alive ? 'alive' : ended(s) ? 'has left' : `silent for ${span(w.silent_seconds)}`), el('td', { class: 'n' }, (w.ranks || []).slice(0, 8).join(', ') + ((w.ranks || []).length > 8 ? ', …' : '')),
     el('td', { class: 'n' + (w.awaited > 0.25 ? ' late' : '') }, percent(w.awaited || 0, 0)));
   const job = (j) => card('', el('header', {}, el('h2', {}, el('a', { href: '#/run/' + encodeURIComponent(j.run) }, j.status.job)), el('output', {}, `${j.status.state}, ${whole(j.status.step / j.status.steps)}`)),
-    el('p', { class: j.say.level }, j.say.text), j.status.workers?.length ? el('table', {}, el('thead', {}, el('tr', {}, ['worker', 'state', 'ranks', 'waited for'].map((t, i) => el('th', { class: i > 1 && 'n', scope: 'col' }, t)))), el('tbody', {}, j.status.workers.slice(0, 100).map(worker))) : null);
+    el('p', { class: j.say.level }, j.say.text), j.status.workers?.length ? el('table', {}, el('thead', {}, el('tr', {}, ['worker', 'state', 'ranks', 'waited for'].map((t, i) => el('th', { class: i > 1 && 'n', scope: 'col' }, t)))), el('tbody', {}, j.status.workers.slice(0, 100).map((w) => worker(w, j.status)))) : null);
 
   const stream = new Stream('cluster', (m) => {
     say.say(m.say.level, text(m.say.text), m.say.hint ? text(m.say.hint) : '');

@@ -74,3 +74,6 @@ export const card = (title, ...kids) => el('section', { class: 'card' }, title ?
 // holdings counts the shards and backups of a job that a server runs.
 const count = (list, noun) => `${int(list?.length ?? 0)} ${noun}${list?.length === 1 ? '' : 's'}`;
 export const holdings = (n) => count(n.shards, 'shard') + (n.backups ? ', ' + count(n.backups, 'backup') : '');
+
+// ended reports whether a job needs no workers, so that their absence is no failure.
+export const ended = (status) => status.state === 'finished' || status.state === 'stopped';

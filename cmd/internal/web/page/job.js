@@ -4,6 +4,7 @@ import { el, fill, card, command, text, int, valued, whole, figure, rate, span, 
 import { Chart, Cursor } from './chart.js';
 import { Run, Stream, Sentence, tab, link } from './stream.js';
 import { river } from './river.js';
+import { Network } from './network.js';
 import { Rounds } from './rounds.js';
 import { Sites } from './sites.js';
 
@@ -17,10 +18,10 @@ export function jobPage(main, id) {
   const top = el('section', { class: 'card top' }), learners = card(), clients = card(), tables = card(), metrics = card(), flow = card(), events = card(), places = card();
   const done = el('i', {}), cut = el('u', { title: 'latest checkpoint' }), bar = el('div', { class: 'bar', role: 'progressbar', 'aria-label': 'steps made' }, done, cut);
   const head = el('div', {}), big = el('div', { class: 'big' }), facts = el('p', { class: 'facts' });
-  const rounds = new Rounds(), consortium = new Sites();
+  const rounds = new Rounds(), network = new Network(cursor), consortium = new Sites();
   top.append(head, big, bar, facts);
   const charts = el('div', { class: 'charts' }, loss.box, judged.box, speed.box), below = el('div', { class: 'below' }, flow, events);
-  main.replaceChildren(top, say.box, charts, consortium.box, rounds.box, metrics, tables, clients, learners, below, places);
+  main.replaceChildren(top, say.box, charts, network.box, consortium.box, rounds.box, metrics, tables, clients, learners, below, places);
 
   function show(m) {
     const s = m.status, unit = m.unit, part = s.steps ? s.step / s.steps : 0, going = m.live && s.state === 'running';
@@ -51,6 +52,8 @@ export function jobPage(main, id) {
     speed.now = going ? (stuck ? 0 : s.steps_per_second || 0) : undefined;
     speed.box.hidden = !run.curves.steps_per_second && !m.live;
     charts.classList.toggle('pair', speed.box.hidden);
+    network.show(m, run);
+    const members = network.box.hidden ? 'clients' : 'nodes';
     flow.hidden = !m.live || !(s.workers?.length || s.nodes?.length);
     if (!flow.hidden) river(flow, s, going && !stuck);
     learners.hidden = !going || !s.learners;
@@ -60,14 +63,14 @@ export function jobPage(main, id) {
     clients.hidden = !m.live || !s.clients;
     const sites = (s.clients || []).map((c) => [c.name, int(c.number), c.state]);
     fill(clients, sites, () => [el('h2', {}, 'registered clients'), el('div', { class: 'scroll' }, el('table', {}, row('th', ['name', 'number', 'state']), sites.map((x) => row('td', x))))]);
-    consortium.show(m);
+    consortium.show(m, members);
     const e = m.live && s.embeddings, mb = (bytes) => rate(bytes / 1e6);
     tables.hidden = !e;
     if (e) fill(tables, e, () => [el('h2', {}, `embeddings, ${whole(e.used_ratio)} of ${mb(e.limit_bytes)} MB`), el('div', { class: 'scroll' }, el('table', {}, row('th', ['table', 'rows', 'MB']),
       e.tables.map((t) => row('td', [t.name, int(t.rows), mb(t.bytes)]))))]);
     const reported = (s.measures || []).filter((x) => /^(client|fit)_/.test(x.name)).map((x) => [x.title, valued(x.value, x)]);
     metrics.hidden = !reported.length;
-    fill(metrics, reported, () => [el('h2', {}, 'metrics of the clients'), el('table', {}, row('th', ['metric', 'mean by examples']), reported.map((x) => row('td', x)))]);
+    fill(metrics, reported, () => [el('h2', {}, `metrics of the ${members}`), el('table', {}, row('th', ['metric', 'mean by examples']), reported.map((x) => row('td', x)))]);
     rounds.show(m.rounds, run);
     what();
     where(m.live ? s : {});

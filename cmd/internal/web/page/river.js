@@ -1,21 +1,23 @@
 // The river: workers flow together into the model and part again into the servers. Who
 // is late runs amber, who is gone runs dry.
-import { el, svg, fill, int, span, percent, holdings } from './dom.js';
+import { el, svg, fill, int, span, percent, holdings, ended } from './dom.js';
 
 const row = 46; // height of one of them in pixels; the server sends no more than twelve of each side
 const bend = (x1, y1, x2, y2) => `M${x1} ${y1}C${(x1 + x2) / 2} ${y1} ${(x1 + x2) / 2} ${y2} ${x2} ${y2}`;
 
-function ranks(r) {
-  return r.length ? `rank ${r.slice(0, 5).join(', ')}${r.length > 5 ? ` and ${r.length - 5} more` : ''}` : 'spare';
+function ranks(r, noun) {
+  return r.length ? `${noun} ${r.slice(0, 5).join(', ')}${r.length > 5 ? ` and ${r.length - 5} more` : ''}` : 'spare';
 }
 
 // worker gives the class of a worker's stream and what to say of it.
 function worker(w, s, waited) {
   const served = w.ranks || [];
+  if (ended(s) && (w.alive || served.length)) return ['', s.state];
+  if (ended(s)) return ['dry', 'has left'];
   if (!w.alive) return ['dry' + (served.length ? ' bad' : ''), served.length ? `silent for ${span(w.silent_seconds)}` : 'gone, others do its work'];
   if (waited.has(w.name)) return ['late', 'waited for now'];
   if (s.slow?.worker === w.name || w.awaited > 0.25) return ['late', `late ${percent(w.awaited || s.slow.share, 0)} of the time`];
-  return ['', ranks(served)];
+  return ['', ranks(served, s.consensus ? 'node' : 'rank')];
 }
 
 function server(n, waited) {
@@ -42,7 +44,7 @@ export function river(box, s, flowing) {
     if (trunk) paths.push(svg('path', { d: `M${xa - 0.5} ${mid}H${xb + 0.5}`, 'stroke-width': trunk - 1, 'vector-effect': 'non-scaling-stroke' }));
     ns.forEach((n, i) => stream(bend(xb, lane(i, ns.length, part), W, y(i, ns.length)), n[1], part));
     const side = (list, cls) => el('ul', { class: cls }, list.map(([name, state, say]) => el('li', { class: state }, el('b', { title: name.slice(0, 400) }, name), el('small', {}, say))));
-    const title = `${int(s.alive)} worker${s.alive === 1 ? ' feeds' : 's feed'} ${int(s.all_nodes)} server${s.all_nodes === 1 ? '' : 's'}`;
+    const title = ended(s) ? 'workers and servers' : `${int(s.alive)} worker${s.alive === 1 ? ' feeds' : 's feed'} ${int(s.all_nodes)} server${s.all_nodes === 1 ? '' : 's'}`;
     return [el('h2', {}, title, ws.length < s.all_workers ? `; the ${ws.length} of ${int(s.all_workers)} that cost most time` : ''),
       el('div', { class: 'river' }, side(ws, 'from'), svg('svg', { viewBox: `0 0 ${W} ${height}`, height, preserveAspectRatio: 'none', 'aria-hidden': 'true' }, paths, svg('g', { class: 'flow' }, flows)), side(ns, 'to'))];
   });

@@ -23,11 +23,11 @@ export function runsPage(main, runs, picked, query) {
     c.scale.after(download('SVG', 'save the chart as SVG', () => [(c === loss ? 'loss' : curves?.metric || 'chart') + '.svg', 'image/svg+xml', chartAsSVG(c, overTime() ? 'time' : unit())]));
   }
   const filter = el('input', { type: 'search', placeholder: 'filter: a word, or field=value', 'aria-label': 'filter', value: option('filter'), oninput: () => change({ filter: filter.value }) });
-  const button = (title, onclick) => el('button', { type: 'button', onclick }, title), count = el('span', { class: 'count' });
+  const button = (title, onclick) => el('button', { type: 'button', onclick }, title), count = el('span', { class: 'count' }), shared = el('span');
   const group = button('group seeds', regroup), bySteps = button('', () => change({ over: '' })), byTime = button('time', () => change({ over: 'time' }));
   const table = new Table({ point, sort: (sort) => change({ sort }), choose: (id, yes) => { picked = yes ? [...chosen, id] : chosen.filter((x) => x !== id); change({}); } });
   main.replaceChildren(el('div', { class: 'charts pair' }, loss.box, second.box), card('',
-    el('div', { class: 'tools' }, filter, group, el('span', { class: 'axis', role: 'group', 'aria-label': 'curves over' }, 'over ', bySteps, byTime), count,
+    el('div', { class: 'tools' }, filter, group, el('span', { class: 'axis', role: 'group', 'aria-label': 'curves over' }, 'over ', bySteps, byTime), shared, count,
       download('CSV', 'save the table as CSV', () => ['runs.csv', 'text/csv', tableAsCSV(study, rows, plural(unitOf(rows)))])),
     el('div', { class: 'scroll' }, table.box)));
   link('', ''); tab({ text: 'Runs' });
@@ -61,6 +61,7 @@ export function runsPage(main, runs, picked, query) {
     table.show(rows, columns, chosen, sort);
     const listed = rows.reduce((n, row) => n + row.runs.length, 0), more = study.fields.length - study.columns.length;
     count.textContent = `${listed < runs.length ? int(listed) + ' of ' : ''}${int(runs.length)} ${runs.length > 1 ? 'runs' : 'run'}` + (more ? `; the CSV has ${more} more ${more > 1 ? 'fields' : 'field'}` : '');
+    shared.textContent = text(study.shared.join(', '), 80);
     bySteps.textContent = plural(unit());
     group.hidden = !study.hasGroups;
     group.ariaPressed = grouped();

@@ -19,8 +19,8 @@ export class Sites {
       el('div', { class: 'scroll' }, el('table', { class: 'runs' }, el('thead', {}, this.head), this.body)));
   }
 
-  // show takes a message, which has the results only if they have changed.
-  show(m) {
+  // show takes a message, which has the results only if they have changed, and the word for its clients.
+  show(m, noun) {
     if (m.results || m.news.whole) this.results = m.results;
     const { rows = [], metrics = [], clients } = this.results || {};
     this.rows = (m.sites || rows).map((x, number) => ({ rounds: 0, ...x, ...rows[number], number,
@@ -30,7 +30,7 @@ export class Sites {
     this.columns = [m.sites && ['name', (x) => x.name], ['number', (x) => x.number, String], ['rounds', (x) => x.rounds, int],
       ['last round', (x) => x.last_round || null, int], ...evaluation.map((title, i) => [title, (x) => x.evaluation?.[i], i < 2 ? int : figure]),
       this.rows.some((x) => x.state) && ['state', (x) => x.state]].filter(Boolean);
-    this.title.textContent = m.sites ? 'sites' : clients > rows.length ? `the first ${int(rows.length)} clients` : 'clients';
+    this.title.textContent = m.sites ? 'sites' : clients > rows.length ? `the first ${int(rows.length)} ${noun}` : noun;
     this.box.hidden = !this.rows.length;
     this.tools.hidden = this.rows.length <= pageRows;
     this.draw(this.page);

@@ -1,6 +1,8 @@
 // Study turns the list of runs into the rows and columns of a table. It does not touch the document.
 
 const maxColumns = 6;
+// A run's rule and model each stand for several fields, so that different kinds of jobs share a column.
+const summaries = { rule: ['strategy', 'optimizer.rule', 'decentralized.rule'], model: ['model.kind', 'model.hidden'] };
 const collator = new Intl.Collator('en', { numeric: true });
 export const isNumber = (s) => /^-?[0-9.]+(e[-+]?[0-9]+)?$/.test(s) && !isNaN(s);
 const distinct = (list) => [...new Set(list)];
@@ -35,7 +37,7 @@ class Row {
   }
   result(name) { return this.results.find((x) => x.name === name); }
   matches(words) {
-    const all = this.runs.flatMap((r) => [r.id, r.state, ...Object.entries(r.fields ?? {}).map(([path, value]) => `${path}=${value}`)]).join(' ').toLowerCase() + ' ';
+    const all = this.runs.flatMap((r) => [r.id, r.state, ...Object.keys(summaries).map((key) => `${key}=${r[key] ?? ''}`), ...Object.entries(r.fields ?? {}).map(([path, value]) => `${path}=${value}`)]).join(' ').toLowerCase() + ' ';
     return words.every((w) => all.includes(w.includes('=') && !w.endsWith('=') && !w.startsWith('=') ? w + ' ' : w)); // lr=0.1 must not find lr=0.15.
   }
 }
@@ -64,7 +66,11 @@ export class Study {
     this.byId = new Map(this.all.flatMap((row) => [row, ...row.members]).map((row) => [row.id, row]));
     const rank = (path) => ({ strategy: -1, seed: 1, name: 2 })[path] || 0, inOrder = (a, b) => rank(a) - rank(b) || order(a, b);
     this.fields = distinct(runs.flatMap((r) => Object.keys(r.fields ?? {}))).sort(inOrder);
-    this.columns = this.fields.length > maxColumns ? mostTelling(this.fields, this.listed).sort(inOrder) : this.fields;
+    const values = (key) => distinct(runs.map((r) => r[key]).filter(Boolean)), keys = Object.keys(summaries);
+    this.shared = keys.filter((key) => values(key).length === 1).map((key) => `${key} ${values(key)[0]}`);
+    this.summaries = keys.filter((key) => values(key).length > 1 && runs.some((r) => r[key] !== r.fields?.strategy)); // The strategies may say it already.
+    const others = this.fields.filter((path) => !this.summaries.some((key) => summaries[key].includes(path))), room = maxColumns - this.summaries.length;
+    this.columns = others.length > room ? mostTelling(others, this.listed, this.summaries.includes('rule')).slice(0, room).sort(inOrder) : others;
     for (const namesakes of Map.groupBy(this.all.filter((row) => row.members.length), (row) => row.name).values()) {
       const paths = mostTelling(this.fields.filter((path) => rank(path) < 1), namesakes, true).sort(inOrder);
       for (const row of namesakes) row.label = [row.name, ...paths.map((path) => (path === 'strategy' ? '' : lastKey(path, paths) + '=') + row.field(path))].join(' ');

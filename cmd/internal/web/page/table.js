@@ -23,6 +23,7 @@ function state(row) {
 // columnsOf lists the columns. The results are each row's first two, and the metric of the second chart.
 export function columnsOf(study, metric) {
   const rows = study.listed, columns = [{ id: 'run', title: 'run', key: (row) => row.name }];
+  for (const id of study.summaries) columns.push({ id, title: id, css: 'field', key: (row) => row.runs[0][id], cell: (row) => text(row.runs[0][id] ?? '', 28) });
   for (const path of study.columns) {
     columns.push({ id: 'job.' + path, title: path, css: 'field', key: (row) => row.field(path),
       cell: (row) => el('span', { title: text(row.field(path)) }, text(row.field(path), 28)) });

@@ -1,0 +1,45 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"tributary/fedopt"
+	"tributary/job"
+)
+
+// about returns a short description of what a job trains.
+func about(s *job.Spec, parameters int) string {
+	model := modelOf(s)
+	if s.Data.Name != "" {
+		model += " on " + cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
+	}
+	parts := []string{model, ruleOf(s)}
+	if parameters > 0 {
+		parts = append(parts, fmt.Sprintf("%d parameters", parameters))
+	}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", ")
+}
+
+// modelOf returns the kind of a job's model with its hidden layers, such as "mlp 64-32".
+func modelOf(s *job.Spec) string {
+	model := s.Model.Kind
+	for i, n := range s.Model.Hidden {
+		model += fmt.Sprintf("%c%d", " -"[min(i, 1)], n)
+	}
+	return model
+}
+
+// ruleOf returns what trains a job: the nodes' rule, the federated strategy or the optimizer.
+func ruleOf(s *job.Spec) string {
+	strategy, err := fedopt.Find(cmp.Or(s.Strategy, "FedAvg"))
+	switch {
+	case err != nil || !s.IsFederated():
+		return cmp.Or(s.Decentralized.Rule, s.Strategy, s.Optimizer.Rule)
+	case s.Optimizer.Rule != "" && s.Optimizer.Rule != strategy.Rule:
+		return strategy.Name + " with " + s.Optimizer.Rule
+	}
+	return strategy.Name
+}
