@@ -318,6 +318,9 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	if len(o.Measures) > 0 {
 		fmt.Fprintln(w, results.MeasuresLine(o.Measures, ""))
 	}
+	for _, line := range o.Baseline.Lines() {
+		fmt.Fprintln(w, line)
+	}
 	switch prefix := strings.TrimSuffix(out, ".safetensors") + "-"; {
 	case task == nil || out == "-" || !rec.Spec.Search.Landscape.IsZero():
 	case rec.Spec.IsSearch():
