@@ -15,8 +15,8 @@ type ClientEval struct {
 	residuals  measure.Residuals // It is zero unless the label is continuous.
 }
 
-// answer returns the result as a site reports it.
-func (e ClientEval) answer() measure.Answer {
+// Answer returns the result as a site reports it.
+func (e ClientEval) Answer() measure.Answer {
 	if e.n == 0 {
 		return measure.Answer{}
 	}
@@ -36,7 +36,7 @@ func (t *Task) SetClientEvals(r *watch.Round, of []ClientEval) {
 	}
 	answers := make([]measure.Answer, len(of))
 	for i := range of {
-		answers[i] = of[i].answer()
+		answers[i] = of[i].Answer()
 	}
 	r.SetEvaluation(answers)
 }

@@ -115,5 +115,5 @@ func (s *fileSite) Evaluate(_ context.Context, call SiteCall, params []float32) 
 	if err := s.become(call.Client); err != nil {
 		return measure.Answer{}, err
 	}
-	return s.clients.EvalClient(params, call.Client).answer(), nil
+	return s.clients.EvalClient(params, call.Client).Answer(), nil
 }

@@ -173,7 +173,7 @@ var about = []Field{
 	{Path: "search.holdout", Range: "above 0, to 0.9", Meaning: "Share of the training examples that trials are judged on and not trained with. The test data stays unused."},
 
 	{Path: "federated.clients", Range: "1 to 2^20; on a cluster a round invites up to 4096", Meaning: "Number of clients that the training data is partitioned over. With data.name local, the most that may register: up to 4096."},
-	{Path: "federated.rounds", Range: "1 to 2^50", Meaning: "Length of the job. A round is one update."},
+	{Path: "federated.rounds", Range: "1 to 2^50", Meaning: "Length of the job. A round is one update. With 0, simulate and run_server in Python only evaluate the initial model."},
 	{Path: "federated.fraction_train", Range: "above 0, to 1", Meaning: "Share of the clients whose updates a round counts, rounded down."},
 	{Path: "federated.min_train_nodes", Range: "1 to 2^20", Meaning: "Lower bound of that number; all clients if there are fewer."},
 	{Path: "federated.invite", Range: "1 to 100", Meaning: "Over-selection: clients invited for each that the round counts. The round commits when enough have finished."},
@@ -219,7 +219,7 @@ var about = []Field{
 	{Path: "decentralized.topology", Range: "ring, torus, complete, star, exponential, erdos_renyi, one_peer", Meaning: "Graph of the nodes that average with each other."},
 	{Path: "decentralized.nodes", Range: "2 to 512", Meaning: "Number of nodes."},
 	{Path: "decentralized.edges", Range: "above 0, to 1", Meaning: "erdos_renyi: probability of an edge."},
-	{Path: "decentralized.rounds", Range: "1 to 2^50", Meaning: "Length of the run."},
+	{Path: "decentralized.rounds", Range: "1 to 2^50", Meaning: "Length of the run. With 0, simulate in Python only evaluates the initial model."},
 	{Path: "decentralized.power", Range: "above 0.5, to 1", Meaning: "dsgd: the rate of round k is local.lr/(k+k0)^power. 1 for dsgd_annealed."},
 	{Path: "decentralized.k0", Range: "0 or more", Meaning: "dsgd, dsgd_annealed: offset of k, so that the first rates are not much larger than the others."},
 	{Path: "decentralized.mix", Range: "0, or below the stability limit of the topology", Meaning: "dsgd, dsgd_annealed: the consensus weight is mix/(k+k0)^mix_power. 0: it starts at 1/(1 + largest degree)."},
@@ -247,7 +247,7 @@ var about = []Field{
 	{Path: "learners.repair", Range: "duration", Meaning: "Mean time until it is back."},
 	{Path: "learners.lr", Range: "above 0", Meaning: "Learning rate of the inner optimizer, AdamW."},
 
-	{Path: "closing.quorum", Range: "0 to all ranks or clients; 0: all", Meaning: "Gradients or client updates without which no step commits. A round that misses its quorum is repeated with other clients, up to ten times."},
+	{Path: "closing.quorum", Range: "0 to all ranks or clients; 0: all", Meaning: "Gradients or client updates without which no step commits. A round that misses its quorum is repeated with other clients, up to ten times; under run_server it waits."},
 	{Path: "closing.grace", Range: "duration; 0: until the deadline", Meaning: "Extra time for stragglers once the quorum is reached."},
 	{Path: "closing.deadline", Range: "duration; 0: none", Meaning: "Longest duration of a step or round."},
 	{Path: "closing.spread", Range: "0 to 1000; 0: off", Meaning: "Adaptive deadline: the median of recent times plus spread times their median deviation, up to closing.deadline if set."},

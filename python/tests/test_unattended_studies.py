@@ -11,6 +11,7 @@ import unittest
 import numpy as np
 
 import deadline_study
+import released_sites
 import tributary
 from cluster import HANG_SECONDS, progress_in_log, until
 from deadline_study import SITES
@@ -92,6 +93,15 @@ class AtSites(Served):
             self.assertIn("the run's folder in place of the name", ps("stop", self.job, "--nats", self.cluster.nats))
             released.set()
             self.finish(sites, server.result(HANG_SECONDS))
+
+    def test_study_of_release_0_8_gets_a_deadline(self):
+        shutil.unpack_archive(released_sites.ARCHIVE, self.folder)
+        self.assertIn("at step 2 saved", ps("model", self.folder / "study", "-o", self.folder / "model"))
+        job = {"closing": {"deadline": "10ms", "quorum": 1}, "timeouts": {"worker": "2s"}, "on_bad": "halt"}
+        with logged():
+            result = released_sites.run(self.folder, self.cluster.nats, ["north"], **job)
+        self.assertEqual([self.outcomes(result, round)[1][0] for round in (1, 2, 3, 4)], 2 * ["counted"] + 2 * ["too late"])
+        np.testing.assert_array_equal(result.arrays[0], 1.5 * (1 + 2) + 3 + 4)
 
     def test_zero_rounds(self):
         sites = self.sites(Regression(0), Regression(1))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"tributary/measure"
 	"tributary/watch"
 	"tributary/worker"
 )
@@ -15,6 +16,10 @@ func (s *simulation) judge(w []float32, r *watch.Round) {
 	of := make([]worker.ClientEval, len(clients))
 	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.EvalClient(w, clients[i]) }) // This cannot fail, because its context never ends.
 	s.task.SetClientEvals(r, of)
+	for i, client := range clients {
+		own, _ := measure.Average([]measure.Answer{of[i].Answer()}) // This turns the sums of a regression into its RMSE and R².
+		r.AddClientEvaluation(client, "", own)
+	}
 }
 
 // evalPart is the number of test examples that a core evaluates at a time.

@@ -86,6 +86,8 @@ func (s *SiteStatus) Wait(now time.Time) *watch.Wait {
 		w.Hint = fmt.Sprintf("The run continues at its deadline of %v if it has its quorum of %d", deadline, s.Quorum)
 	case deadline > 0:
 		w.Hint = fmt.Sprintf("The deadline of %v has passed without the quorum of %d. %s, or with a smaller quorum", deadline, s.Quorum, w.Hint)
+	default:
+		w.Hint += ", or with a deadline and a quorum in closing="
 	}
 	return w
 }

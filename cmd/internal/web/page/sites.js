@@ -23,7 +23,7 @@ export class Sites {
   show(m, noun) {
     if (m.results || m.news.whole) this.results = m.results;
     const { rows = [], metrics = [], clients } = this.results || {};
-    this.rows = (m.sites || rows).map((x, number) => ({ rounds: 0, ...x, ...rows[number], number,
+    this.rows = (m.sites || rows).map((x, number) => ({ ...rows[number], ...x, number,
       state: [x.absent && 'absent', x.awaited_since && 'awaited', x.state].filter(Boolean).join(', ') }));
     const evaluation = rows.some((x) => x.evaluation) ? ['evaluated in round', 'examples', 'loss', ...metrics] : [];
     // A column has a title, the value of a row, and for numbers their format.
