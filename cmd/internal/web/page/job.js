@@ -24,7 +24,7 @@ export function jobPage(main, id) {
   main.replaceChildren(top, say.box, charts, network.box, consortium.box, rounds.box, metrics, tables, clients, learners, below, places);
 
   function show(m) {
-    const s = m.status, unit = m.unit, part = s.steps ? s.step / s.steps : 0, going = m.live && s.state === 'running';
+    const s = m.status, unit = m.unit, part = s.steps ? s.step / s.steps : +(s.state === 'finished'), going = m.live && s.state === 'running';
     fill(head, [m.name, m.about], () => [el('h1', {}, m.name), el('p', { class: 'about' }, m.about)]);
     big.textContent = whole(part, s.steps >= 10000 && part < 1 ? 1 : 0);
     done.style.width = 100 * part + '%';
@@ -51,6 +51,8 @@ export function jobPage(main, id) {
     speed.when = (step) => { const c = run.curves.loss; return (c?.stretches.findLast((x) => x[0] <= step) || [0, 0])[1]; };
     speed.now = going ? (stuck ? 0 : s.steps_per_second || 0) : undefined;
     speed.box.hidden = !run.curves.steps_per_second && !m.live;
+    // A study of zero rounds has no curves.
+    charts.hidden = unit === 'round' && !s.steps && !run.rounds.length;
     charts.classList.toggle('pair', speed.box.hidden);
     network.show(m, run);
     const members = network.box.hidden ? 'clients' : 'nodes';
