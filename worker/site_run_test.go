@@ -103,6 +103,9 @@ func sitesEqualTheSimulation(t *testing.T, data string) {
 		if w := wantRounds[i]; r.Judges != 3 || math.Abs(r.ClientAccuracy-w.ClientAccuracy) > 1e-12 || math.Abs(r.ClientLoss-w.ClientLoss) > 1e-12 {
 			t.Errorf("round %d: evaluated %+v, and %+v in the simulation", r.Round, r.Judged, w.Judged)
 		}
+		if own := wantRounds[i].ClientEvaluations; len(own) != 3 || simulated.Data.Regression && own[0].Metrics["rmse"] == 0 {
+			t.Errorf("round %d of the simulation has the clients' results %v", r.Round, own)
+		}
 		if got, want := r.ClientMetrics, wantRounds[i].ClientMetrics; simulated.Data.Regression && (got["rmse"] == 0 || math.Abs(got["rmse"]-want["rmse"])+math.Abs(got["r2"]-want["r2"]) > 1e-9) {
 			t.Errorf("round %d: evaluated %v, and %v in the simulation", r.Round, got, want)
 		}

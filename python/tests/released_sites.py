@@ -5,12 +5,28 @@ import os
 import pathlib
 import shutil
 import tempfile
+import threading
+
+import numpy as np
 
 import tributary
 from cluster import HANG_SECONDS, Cluster
-from test_run_server import NAMES, Counter, in_thread
 
 ARCHIVE = pathlib.Path(__file__).resolve().parents[2] / "testdata/sites-0.8.0.zip"
+NAMES = ["north", "south"]
+
+
+class Client:
+    def __init__(self, number):
+        self.number = number
+
+    def get_parameters(self, config):
+        return [np.zeros(2, np.float32)]
+
+    def fit(self, arrays, config):
+        state = tributary.client_state()
+        state["step"] = state.get("step", 0) + 1 + self.number
+        return [arrays[0] + state["step"]], 1, {}
 
 
 class Hooks:
@@ -26,9 +42,10 @@ def run(folder, nats, names, interrupt_in=None, **job):
     """Runs the script, and the sites with the given names."""
     access = {"nats": nats, "wait": HANG_SECONDS}
     for name in names:
-        in_thread(tributary.run_client, "released", Counter(NAMES.index(name)), name=name, state=folder / "states", **access)
+        options = {"name": name, "state": folder / "states", **access}
+        threading.Thread(target=tributary.run_client, args=("released", Client(NAMES.index(name))), kwargs=options, daemon=True).start()
     job.update(access, sites=NAMES, hooks=Hooks(interrupt_in), federated={"rounds": 4})
-    return tributary.run_server("released", Counter(0), dir=folder / "study", resume=True, **job)
+    return tributary.run_server("released", Client(0), dir=folder / "study", resume=True, **job)
 
 
 if __name__ == "__main__":

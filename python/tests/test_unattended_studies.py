@@ -166,7 +166,7 @@ class Simulated(InFolder):
 
             with self.assertRaises(OSError):
                 run(name, 4, fails_in=[3])
-            self.assertIn(f"at step 2 saved in got\ndigest {run(name + '-short', 2).digest}", ps("model", f"./{name}", "-o", "got").replace(f"{pathlib.Path.cwd()}/", ""))
+            self.assertRegex(ps("model", f"./{name}", "-o", "got"), f"at step 2 saved in .*\ndigest {run(name + '-short', 2).digest}")
             self.assertEqual(pathlib.Path("got").read_bytes(), pathlib.Path(name, "model.safetensors").read_bytes())
         self.assertRegex(ps("stop", "./nodes"), "is stopped at round 2 of 4.*resume=True")
         self.assertIn("resume=True", ps("resume", "./nodes"))
