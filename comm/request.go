@@ -2,6 +2,7 @@ package comm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -23,18 +24,73 @@ func Request(ctx context.Context, nc *nats.Conn, subject string, data []byte) (*
 
 // RequestWithHeader is like [Request], and also sends the given header fields.
 func RequestWithHeader(ctx context.Context, nc *nats.Conn, subject string, header nats.Header, data []byte) (*nats.Msg, error) {
+	return NewRequester(nc).Request(ctx, subject, header, data)
+}
+
+// Requester sends NATS requests in the order of its calls, so that none overtakes a request in parts. It is safe for
+// concurrent use.
+type Requester struct {
+	nc      *nats.Conn
+	sending chan struct{} // holds an element while a request is being sent
+}
+
+// NewRequester returns a Requester for nc.
+func NewRequester(nc *nats.Conn) *Requester { return &Requester{nc, make(chan struct{}, 1)} }
+
+// Request is like [RequestWithHeader]. A request above the broker's limit travels in parts, for a [RequestJoiner].
+func (r *Requester) Request(ctx context.Context, subject string, header nats.Header, data []byte) (*nats.Msg, error) {
 	m := nats.NewMsg(subject)
-	m.Reply, m.Data = nc.NewInbox(), data
+	m.Reply = r.nc.NewInbox()
 	maps.Copy(m.Header, header)
 	m.Header.Set(joins, "1")
-	sub, err := nc.SubscribeSync(m.Reply)
+	sub, err := r.send(ctx, m, data)
+	if sub != nil {
+		defer sub.Unsubscribe() // fails only when the connection has ended
+	}
 	if err != nil {
 		return nil, err
 	}
-	defer sub.Unsubscribe() // fails only when the connection has ended
-	if err := nc.PublishMsg(m); err != nil {
+	return awaitAnswer(ctx, sub)
+}
+
+// send subscribes to the answer of m, and publishes m with the given data.
+func (r *Requester) send(ctx context.Context, m *nats.Msg, data []byte) (*nats.Subscription, error) {
+	select {
+	case r.sending <- struct{}{}:
+		defer func() { <-r.sending }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	sub, err := r.nc.SubscribeSync(m.Reply)
+	if err != nil {
 		return nil, err
 	}
+	overhead := m.Size()
+	publish := func(data []byte) error {
+		m.Data = data
+		return r.nc.PublishMsg(m)
+	}
+	if err = publish(data); errors.Is(err, nats.ErrMaxPayload) {
+		err = new(splitter).send(data, int(r.nc.MaxPayload())-overhead, publish)
+	}
+	return sub, err
+}
+
+// RequestJoiner reassembles the requests in parts that arrive on one subscription. The zero value is ready for use.
+type RequestJoiner struct{ parts joiner }
+
+// Add takes the data of a message, and reports whether it completes a request. Like a request with a missing part, one
+// with a malformed part never becomes complete.
+func (j *RequestJoiner) Add(data []byte) (request []byte, complete bool) {
+	if !isPart(data) {
+		return data, true
+	}
+	j.parts.longest, j.parts.room = MaxMessageBytes, 2*MaxMessageBytes
+	parts, _ := j.parts.add(data, time.Now())
+	return appendAll(nil, parts), parts != nil
+}
+
+func awaitAnswer(ctx context.Context, sub *nats.Subscription) (*nats.Msg, error) {
 	j := joiner{longest: maxAnswerBytes, room: 2 * maxAnswerBytes}
 	for {
 		got, err := sub.NextMsgWithContext(ctx)

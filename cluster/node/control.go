@@ -77,13 +77,14 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 		all[ctl.Subject(n.opts.Name)+"."+e.name] = e
 	}
 	for subject, e := range all {
+		var parts comm.RequestJoiner
 		handle := func(r micro.Request) {
-			switch {
-			case n.second.Load():
+			switch req, complete := parts.Add(r.Data()); {
+			case !complete || n.second.Load():
 			case subject == ctl.WhereSubject && r.Headers().Get(ctl.OnlyCoordinator) != "":
-				answer(nc, r, n.whereIsCoordinator)
+				answer(nc, r, req, n.whereIsCoordinator)
 			default:
-				answer(nc, r, e.answer)
+				answer(nc, r, req, e.answer)
 			}
 		}
 		if err := svc.AddEndpoint(e.name, micro.HandlerFunc(handle), micro.WithEndpointSubject(subject), micro.WithEndpointQueueGroupDisabled()); err != nil {
@@ -93,8 +94,8 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 	return svc, nil
 }
 
-func answer(nc *nats.Conn, r micro.Request, f func([]byte) (any, error)) {
-	v, err := f(r.Data())
+func answer(nc *nats.Conn, r micro.Request, req []byte, f func([]byte) (any, error)) {
+	v, err := f(req)
 	b, binary := v.(ctl.Binary)
 	if err == nil && !binary {
 		b, err = json.Marshal(v)

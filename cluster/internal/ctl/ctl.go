@@ -4,6 +4,7 @@ package ctl
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -29,7 +30,11 @@ func (r Refusal) Error() string { return string(r) }
 // Ask sends one control request to a node and decodes the answer into out,
 // which may be nil.
 func Ask(ctx context.Context, nc *nats.Conn, node, what string, req []byte, out any) error {
-	msg, err := comm.Request(ctx, nc, Subject(node)+"."+what, req)
+	return askWith(ctx, comm.NewRequester(nc), node, what, req, out)
+}
+
+func askWith(ctx context.Context, r *comm.Requester, node, what string, req []byte, out any) error {
+	msg, err := r.Request(ctx, Subject(node)+"."+what, nil, req)
 	if err != nil {
 		return fmt.Errorf("%s: node %s does not answer: %w", what, node, err)
 	}
@@ -49,11 +54,23 @@ func Ask(ctx context.Context, nc *nats.Conn, node, what string, req []byte, out 
 	return nil
 }
 
-// NATSRequester returns a function that sends control requests to nodes over the NATS connection nc.
+// NATSRequester returns a function that sends control requests to nodes over the NATS connection nc, in the
+// order of its calls.
 func NATSRequester(nc *nats.Conn) Requester {
+	r := comm.NewRequester(nc)
 	return func(ctx context.Context, node, what string, req []byte, out any) error {
-		return Ask(ctx, nc, node, what, req, out)
+		return askWith(ctx, r, node, what, req, out)
 	}
+}
+
+// Probe sends an empty request to one of a node's endpoints for files, and waits for the refusal. Nodes of all releases
+// send that after their answers to the endpoint's earlier requests.
+func Probe(ctx context.Context, ask Requester, node, what string) error {
+	err := ask(ctx, node, what, nil, nil)
+	if refused := Refusal(""); errors.As(err, &refused) {
+		return nil
+	}
+	return err
 }
 
 // Sleep sleeps for d. It returns false if ctx is done first.
