@@ -7,9 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,20 +16,17 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/authority"
 	"tributary/cluster/internal/ctl"
-	"tributary/comm"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/measure"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 // Checkpoint reads the files of a job's latest checkpoint from the servers, while the job may be running. The servers
 // keep the files open until [Checkpoint.Close], even if the job removes them. If a server fails, a read continues from
 // a copy. Only one goroutine may use a Checkpoint.
 type Checkpoint struct {
-	Ask      Requester
+	Ask      Requester // It is called by several goroutines.
 	Record   *job.Record
 	Plan     *plan.Pipeline
 	Wait     time.Duration // how long a request is repeated while no server answers it
@@ -47,7 +42,7 @@ type Checkpoint struct {
 	request ctl.FileRequest
 	servers []string
 	release func()
-	timeout time.Duration // for the next read
+	links   serverLinks
 }
 
 // CheckpointFile describes one shard's file of a [Checkpoint].
@@ -189,8 +184,8 @@ func (c *Checkpoint) choose(ctx context.Context, k int, held [][]ctl.HeldFile) e
 		for index.Busy, err = true, nil; index.Busy && err == nil; {
 			c.Progress(fmt.Sprintf("server %s is verifying part %d of the checkpoint: %s", f.servers[0], k, measure.FormatProgress(index.Done, f.Size)))
 			q := c.request
-			q.Shard, q.Seal, index = k, f.seal, ctl.FileIndex{}
-			err = c.askOne(ctx, f.servers[0], "file-index", &q, &index, 10*time.Second)
+			q.Shard, q.Seal = k, f.seal
+			index, err = c.index(ctx, f.servers[0], &q)
 		}
 		if err == nil {
 			for _, other := range copies[i+1:] {
@@ -206,91 +201,4 @@ func (c *Checkpoint) choose(ctx context.Context, k int, held [][]ctl.HeldFile) e
 
 func (c *Checkpoint) unreadable(k int, why error) error {
 	return fmt.Errorf("part %d of the checkpoint of job %q at step %d cannot be read: %w", k, c.Record.Name, c.Step(), why)
-}
-
-func (c *Checkpoint) askOne(ctx context.Context, server, what string, q *ctl.FileRequest, out any, timeout time.Duration) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		c.awaitSilence(ctx, timeout)
-		cancel(context.DeadlineExceeded)
-	}()
-	req, _ := json.Marshal(q) // No field can fail to encode.
-	err := c.Ask(ctx, server, what, req, out)
-	if errors.Is(err, context.Canceled) {
-		return fmt.Errorf("server %s does not answer: %w", server, context.Cause(ctx))
-	}
-	if refused := Refusal(""); errors.As(err, &refused) {
-		return fmt.Errorf("server %s: %w", server, err)
-	}
-	return err
-}
-
-// awaitSilence returns when next to nothing has arrived for the duration timeout, or when ctx ends. It also returns
-// after more bytes than an answer has, because those belong to other users of the connection.
-func (c *Checkpoint) awaitSilence(ctx context.Context, timeout time.Duration) {
-	if c.Received == nil {
-		Sleep(ctx, timeout)
-		return
-	}
-	first := c.Received()
-	for last := first; Sleep(ctx, timeout); {
-		now := c.Received()
-		if now < last+uint64(timeout.Seconds()*comm.MinRate) || now-first > 2*comm.MaxMessageBytes {
-			return
-		}
-		last = now
-	}
-}
-
-// read sends q to the servers that have file k in turn, until one answers or c.Wait has passed.
-func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) ([]snapshot.Section, error) {
-	f := &c.Files[k]
-	q.Shard, q.Seal = k, f.seal
-	// The timeout grows and is kept for the next read, because the server's own link may be slow.
-	for began, timeout := time.Now(), max(c.timeout, 2*time.Second); ; timeout = min(2*timeout, time.Minute) {
-		var failures []string
-		for range f.servers {
-			var reply ctl.Binary
-			asked := time.Now()
-			err := c.askOne(ctx, f.servers[0], "file-read", &q, &reply, timeout)
-			if err == nil {
-				var s []snapshot.Section
-				if s, err = checkpoint.Decode(reply); len(s) == max(1, len(q.Sections)) {
-					c.timeout = min(timeout, 4*time.Since(asked)) // An outage must not leave a long timeout behind.
-					return s, nil
-				}
-			}
-			failures, f.servers = append(failures, fmt.Sprint(err)), append(f.servers[1:], f.servers[0])
-		}
-		err := c.unreadable(k, errors.New(strings.Join(failures, "; ")))
-		if !Sleep(ctx, 100*time.Millisecond) {
-			return nil, ctx.Err()
-		}
-		if time.Since(began) >= c.Wait {
-			return nil, fmt.Errorf("%w; try again when the servers are back", err)
-		}
-		c.Progress("waiting: " + err.Error())
-	}
-}
-
-// Sections returns the sections with the given entries of file k. For those of a table, rows may select what it returns.
-func (c *Checkpoint) Sections(ctx context.Context, k int, entries []int, rows *table.Selection) ([]snapshot.Section, error) {
-	q := c.request
-	q.Sections, q.Rows = entries, rows
-	return c.read(ctx, k, q)
-}
-
-// Copy writes the bytes of file k to w.
-func (c *Checkpoint) Copy(ctx context.Context, k int, w io.Writer) error {
-	for q := c.request; q.At < c.Files[k].Size; q.At += checkpoint.PieceLen {
-		s, err := c.read(ctx, k, q)
-		if err == nil {
-			_, err = w.Write(s[0].Raw)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -22,19 +24,26 @@ func TestCopyOverSlowLink(t *testing.T) {
 		name     string
 		seconds  int    // that an answer takes
 		rate     uint64 // at which bytes arrive meanwhile
-		requests int
+		requests int    // for pieces
 		fails    bool
 	}{
 		{"the reader's link is slow", 51, 10_000, pieces, false},
-		{"the server's link is slow", 3, 0, pieces + 1, false},
-		{"the server is dead", 1e6, 100, 4, true},
-		{"the server is dead, and other messages arrive", 1e6, 100_000, 1, true},
+		{"the server's link is slow", 3, 0, pieces, false},
+		{"the server is dead", 1e6, 100, 0, true},
+		{"the server is dead, and other messages arrive", 1e6, 100_000, 0, true},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			var received atomic.Uint64
 			requests := 0
-			ask := func(ctx context.Context, _, _ string, _ []byte, out any) error {
-				requests++
+			link := make(chan struct{}, 1)
+			ask := func(ctx context.Context, _, _ string, req []byte, out any) error {
+				link <- struct{}{}
+				defer func() { <-link }()
+				if req != nil {
+					requests++
+				} else if !c.fails {
+					return Refusal("a probe")
+				}
 				for range c.seconds {
 					received.Add(c.rate / 2)
 					if !Sleep(ctx, 990*time.Millisecond) {
@@ -42,7 +51,7 @@ func TestCopyOverSlowLink(t *testing.T) {
 					}
 					received.Add(c.rate / 2)
 				}
-				*out.(*ctl.Binary) = checkpoint.Encode([]snapshot.Section{{Name: "piece", Raw: []byte{1}}})
+				*out.(*ctl.Binary) = checkpoint.Encode([]snapshot.Section{{Name: "piece", Raw: make([]byte, checkpoint.PieceLen)}})
 				return nil
 			}
 			reader := Checkpoint{Ask: ask, Received: received.Load, Wait: 30 * time.Second, Progress: func(string) {},
@@ -53,4 +62,35 @@ func TestCopyOverSlowLink(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadContinuesFromAnotherCopy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file := make([]byte, 12*checkpoint.PieceLen)
+		for i := range 12 {
+			file[i*checkpoint.PieceLen] = byte(i)
+		}
+		began := time.Now()
+		ask := func(ctx context.Context, server, _ string, req []byte, out any) error {
+			takes := 100 * time.Millisecond
+			if server == "frozen" && time.Since(began) >= 3*takes {
+				takes = time.Hour
+			}
+			if !Sleep(ctx, takes) {
+				return ctx.Err()
+			}
+			var q ctl.FileRequest
+			if err := json.Unmarshal(req, &q); err != nil {
+				return Refusal(err.Error())
+			}
+			*out.(*ctl.Binary) = checkpoint.Encode([]snapshot.Section{{Raw: file[q.At:][:checkpoint.PieceLen]}})
+			return nil
+		}
+		reader := Checkpoint{Ask: ask, Wait: time.Minute, Progress: func(string) {},
+			Files: []CheckpointFile{{Size: int64(len(file)), servers: []string{"frozen", "well"}}}}
+		var got bytes.Buffer
+		if err := reader.Copy(t.Context(), 0, &got); err != nil || !bytes.Equal(got.Bytes(), file) || time.Since(began) > 3*time.Second {
+			t.Errorf("%d bytes arrive in %v: %v", got.Len(), time.Since(began), err)
+		}
+	})
 }

@@ -8,11 +8,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,10 +18,10 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
+	"tributary/internal/pieces/flow"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/measure"
 	"tributary/snapshot"
 )
@@ -46,8 +44,8 @@ type First struct {
 	RowBytes int64
 	// Ask sends requests to servers. [NATSRequester] returns a suitable function.
 	Ask Requester
-	// Wait is how long the upload may go without any reply from a server. The default is 30 s. The upload's total
-	// duration is not limited.
+	// Wait is how long the upload may go without any reply from a server. The default is 30 s. A piece also gets the
+	// time that it needs on a slow link, and the upload's total duration is not limited.
 	Wait time.Duration
 	// Waiting, if set, is called every few seconds with a progress message.
 	Waiting func(string)
@@ -70,9 +68,7 @@ func Values(params []float32) io.ReaderAt { return bytes.NewReader(wire.Bytes32(
 var errOlder = errors.New("the server's program is older than this one and does not accept initial optimizer state: update it")
 
 const (
-	sendShards = 4           // shards that are uploaded concurrently
-	sendPieces = 8           // most pieces in flight; starts at 1, and each quick reply adds 1
-	quickPiece = time.Second // a long queue would delay the broker's pings and drop the connection
+	sendShards = 4 // shards that are uploaded concurrently
 	tellEvery  = 5 * time.Second
 )
 
@@ -130,8 +126,7 @@ type sending struct {
 	*First
 	rec  *job.Record // the job's record, with its placement
 	lay  *layout.Layout
-	way  chan struct{} // semaphore with one element per piece in flight or withheld slot
-	held atomic.Int64  // the number of withheld slots
+	link flow.Link // The requests to all servers share the submitter's connection.
 
 	digested chan struct{} // closed when rec.Initial is set
 	buffers  sync.Pool     // of pieces that have been sent, as *[]byte
@@ -147,10 +142,7 @@ type badValues struct{ error }
 
 // send uploads each shard's part of the initial checkpoint to the server that owns the shard, and sets rec.Initial.
 func (f *First) send(ctx context.Context, rec *job.Record, p *plan.Pipeline) error {
-	s := &sending{First: f, rec: rec, lay: p.Layout, way: make(chan struct{}, sendPieces), digested: make(chan struct{}), heard: time.Now(), told: time.Now()}
-	for s.held.Store(sendPieces - 1); len(s.way) < sendPieces-1; {
-		s.way <- struct{}{}
-	}
+	s := &sending{First: f, rec: rec, lay: p.Layout, digested: make(chan struct{}), heard: time.Now(), told: time.Now()}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		digest, err := s.digest(ctx)
@@ -199,7 +191,7 @@ func (s *sending) shard(ctx context.Context, k int, chunks layout.Range) error {
 	}
 	var why error
 	for range 3 { // a disk may lose a piece, but not every time
-		size, err := s.pieces(ctx, k, chunks)
+		size, err := s.upload(ctx, k, chunks)
 		if err != nil {
 			return err
 		}
@@ -208,20 +200,6 @@ func (s *sending) shard(ctx context.Context, k int, chunks layout.Range) error {
 		}
 	}
 	return why
-}
-
-// pieces uploads the pieces of shard k's part that its owner lacks, and returns the size of the whole part in bytes.
-func (s *sending) pieces(ctx context.Context, k int, chunks layout.Range) (int64, error) {
-	g, ctx := errgroup.WithContext(ctx)
-	u := &upload{s: s, ctx: ctx, g: g, shard: k}
-	err := s.stream(checkpoint.NewStream(u, k, ledger.CheckpointID{}), chunks)
-	if err == nil {
-		err = u.flush()
-	}
-	if gerr := g.Wait(); gerr != nil {
-		err = gerr // the first cause
-	}
-	return u.size, err
 }
 
 // stream writes the initial parameters and optimizer state of the given range of chunks to w, and closes w.
@@ -255,95 +233,6 @@ func (s *sending) stream(w *checkpoint.Stream, chunks layout.Range) error {
 	return w.Close()
 }
 
-// upload is an io.Writer that splits one shard's checkpoint file into pieces, and sends those that the server lacks.
-type upload struct {
-	s     *sending
-	ctx   context.Context // of its requests
-	g     *errgroup.Group
-	shard int
-	piece []byte // being filled
-	size  int64
-	n     int      // pieces so far
-	have  []uint32 // the owner's checksums, starting at piece number from
-	from  int
-	known bool
-}
-
-// Write buffers b and uploads each piece as it becomes full.
-func (u *upload) Write(b []byte) (int, error) {
-	all := len(b)
-	for len(b) > 0 {
-		if u.piece == nil {
-			u.piece = u.s.buffer()
-		}
-		n := min(len(b), cap(u.piece)-len(u.piece))
-		u.piece, b = append(u.piece, b[:n]...), b[n:]
-		if len(u.piece) == cap(u.piece) {
-			if err := u.flush(); err != nil {
-				return 0, err
-			}
-		}
-	}
-	return all, nil
-}
-
-// buffer returns empty memory for one piece.
-func (s *sending) buffer() []byte {
-	if b, ok := s.buffers.Get().(*[]byte); ok {
-		return (*b)[:0]
-	}
-	return make([]byte, 0, checkpoint.PieceLen)
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// flush sends the buffered piece in the background, unless the server already has a piece with the same checksum.
-func (u *upload) flush() error {
-	if len(u.piece) == 0 {
-		return u.ctx.Err()
-	}
-	i, b := u.n, u.piece
-	u.n, u.size = u.n+1, u.size+int64(len(b))
-	if !u.known || len(u.have) == MaxSums && i == u.from+MaxSums {
-		var r PartSums
-		if err := u.s.ask(u.ctx, u.shard, "part-sums", PartRequest{Piece: i}, nil, &r); err != nil {
-			return err
-		}
-		u.have, u.from, u.known = r.Sums, i, true
-	}
-	if i-u.from < len(u.have) && u.have[i-u.from] == crc32.Checksum(b, castagnoli) {
-		u.piece = b[:0]
-		u.s.progress(len(b))
-		return u.ctx.Err()
-	}
-	u.piece = nil
-	select {
-	case u.s.way <- struct{}{}:
-	case <-u.ctx.Done():
-		return u.ctx.Err()
-	}
-	u.g.Go(func() error {
-		defer func() { <-u.s.way }()
-		began := time.Now()
-		if err := u.s.ask(u.ctx, u.shard, "part-put", PartRequest{Piece: i}, b, nil); err != nil {
-			return err
-		}
-		if isQuick(len(b), time.Since(began)) && u.s.held.Add(-1) >= 0 {
-			<-u.s.way
-		}
-		u.s.progress(len(b))
-		u.s.buffers.Put(&b)
-		return nil
-	})
-	return u.ctx.Err()
-}
-
-// isQuick reports whether a reply shows that the link has room for another piece. The limit shrinks with the piece,
-// because the few bytes at the end of a file cross any link quickly.
-func isQuick(size int, took time.Duration) bool {
-	return took < quickPiece*time.Duration(size)/checkpoint.PieceLen
-}
-
 var errNotWhole = errors.New("the uploaded data arrived incomplete or damaged")
 
 // seal asks the owner of shard k to verify and sync the uploaded part of size bytes, and waits for the result.
@@ -368,10 +257,8 @@ func (s *sending) seal(ctx context.Context, k int, size int64) error {
 func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, data []byte, out any) error {
 	q.Job, q.First, q.Shard = s.rec.Name, s.rec.Initial, k
 	node := s.rec.Owners[k]
-	for patience := 10 * time.Second; ; patience *= 2 { // the timeout grows, so that a slow link does not cause endless resends
-		attempt, cancel := context.WithTimeout(ctx, patience)
-		err := AskPart(attempt, s.Ask, node, what, q, data, out)
-		cancel()
+	for {
+		err := s.link.Do(ctx, s.request(node, what, q, data, out))
 		if err == nil {
 			s.answered()
 			return nil
@@ -380,12 +267,12 @@ func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, da
 			return ctx.Err()
 		}
 		if refused := Refusal(""); errors.As(err, &refused) {
-			return fmt.Errorf("initial parameters: %s: %w", node, err)
+			return fmt.Errorf("initial parameters: %s: %w", node, explainRefusal(err))
 		}
 		if errors.Is(err, nats.ErrNoResponders) && s.isUp(ctx, node) {
 			return fmt.Errorf("%s: %w", node, errOlder)
 		}
-		if silent := s.silence(); silent > s.wait() {
+		if silent := s.silence(); silent > s.wait() || errors.Is(err, flow.ErrSilent) {
 			return fmt.Errorf("sending the initial parameters: no server has answered for %v; submitting again resumes from there: %w", silent.Round(time.Second), err)
 		}
 		s.report(fmt.Sprintf("waiting for server %s, which is to take the initial parameters of job %q: %v", node, s.rec.Name, err))
@@ -415,12 +302,14 @@ func (s *sending) silence() time.Duration {
 }
 
 // progress adds n to the count of uploaded bytes, and reports the progress if a report is due.
-func (s *sending) progress(n int) {
+func (s *sending) progress(n int) { s.report(s.addProgress(n)) }
+
+// addProgress adds n to the count of uploaded bytes, and describes the progress.
+func (s *sending) addProgress(n int) string {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.sent += int64(n)
-	sent := s.sent
-	s.mu.Unlock()
-	s.report(fmt.Sprintf("sending the initial parameters of job %q: %s", s.rec.Name, measure.FormatProgress(sent, s.bytes())))
+	return fmt.Sprintf("sending the initial parameters of job %q: %s", s.rec.Name, measure.FormatProgress(s.sent, s.bytes()))
 }
 
 // report passes a progress message to [First.Waiting], at most once every tellEvery.

@@ -27,28 +27,32 @@ func TestFirstFollowsTheLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec.Owners = slices.Repeat([]string{"ps-1"}, p.Shards)
-	for takes, want := range map[time.Duration]int{4 * time.Second: 1, 50 * time.Millisecond: sendPieces} {
+	for takes, wantMany := range map[time.Duration]bool{4 * time.Second: false, 50 * time.Millisecond: true} {
 		bubble.Test(t, func(t *testing.T) {
 			var mu sync.Mutex
+			var arrival time.Time // of the latest piece, which a probe does not overtake
 			var underWay, most int
-			count := func(n int) {
+			count := func(n int, takes time.Duration) (queue time.Duration) {
 				mu.Lock()
 				defer mu.Unlock()
 				underWay += n
 				most = max(most, underWay)
+				queue = max(takes, time.Until(arrival))
+				arrival = time.Now().Add(queue)
+				return queue
 			}
 			f := First{Params: Values(make([]float32, p.Layout.P)), Ask: func(_ context.Context, _, _ string, request []byte, out any) error {
 				if sealed, ok := out.(*PartSealed); ok {
 					sealed.Whole = true
 				} else if out == nil {
-					count(1)
-					<-time.After(takes * time.Duration(len(request)) / checkpoint.PieceLen)
-					count(-1)
+					n := len(request) / checkpoint.PieceLen
+					<-time.After(count(n, takes*time.Duration(len(request))/checkpoint.PieceLen))
+					count(-n, 0)
 				}
 				return nil
 			}}
-			if err := f.send(t.Context(), rec, p); err != nil || most != want {
-				t.Errorf("a piece takes %v: %d at a time, want %d: %v", takes, most, want, err)
+			if err := f.send(t.Context(), rec, p); err != nil || wantMany && most < 8 || !wantMany && most != 1 {
+				t.Errorf("a piece takes %v: %d at a time: %v", takes, most, err)
 			}
 		})
 	}

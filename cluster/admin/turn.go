@@ -63,7 +63,7 @@ func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*
 // its queued data, because ordinary requests would time out behind it.
 func (f *First) lostTurn(ctx context.Context, a authority.Authority, name string) {
 	f.ttl = min(2*cmp.Or(f.ttl, turnTTL), longestTurnTTL)
-	ctx, cancel := context.WithTimeout(ctx, f.wait())
+	ctx, cancel := context.WithTimeout(ctx, max(f.wait(), longestTurnTTL))
 	defer cancel()
 	a.Get(ctx, JobKey(name)) // if it fails, the next request says why
 }

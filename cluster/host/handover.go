@@ -13,7 +13,7 @@ import (
 // promotes a replica without a state, and the other servers know when to free their copies.
 
 const (
-	// copiesAtOnce limits the concurrent fetches, whose requests would otherwise time out on a full link.
+	// copiesAtOnce limits the concurrent fetches, so that the first copies are complete early.
 	copiesAtOnce = 3
 	// A failed fetch is repeated after firstCopyPause, because its source may only lack the decision. The pause doubles up
 	// to lastCopyPause.

@@ -122,14 +122,19 @@ func TestFirst(t *testing.T) {
 	s.serve("ps-2")
 	const n = 3 << 20
 	x := values(n)
-	var puts, before atomic.Int64
+	var puts, acknowledged atomic.Int64
 	ctx, kill := context.WithCancel(t.Context())
 	ask := admin.NATSRequester(comm.Raw(s.link))
 	counted := func(ctx context.Context, node, what string, req []byte, out any) error {
-		if what == "part-put" && puts.Add(1) == 16 {
+		isPiece := what == "part-put" && len(req) > 0
+		if isPiece {
+			puts.Add(1)
+		}
+		err := ask(ctx, node, what, req, out)
+		if isPiece && err == nil && acknowledged.Add(1) == 12 {
 			kill()
 		}
-		return ask(ctx, node, what, req, out)
+		return err
 	}
 	rec := record("big", n)
 	if _, err := admin.SubmitFrom(ctx, s.auth, rec, &admin.First{Params: admin.Values(x), Ask: counted}); !errors.Is(err, context.Canceled) {
@@ -138,7 +143,8 @@ func TestFirst(t *testing.T) {
 	if _, err := admin.Job(t.Context(), s.auth, "big"); !errors.Is(err, admin.ErrNoJob) {
 		t.Errorf("there is a job whose parameters are missing: %v", err)
 	}
-	before.Store(puts.Swap(1000))
+	before := acknowledged.Load()
+	puts.Store(0)
 	// Two processes submit at the same time: one sends.
 	var g errgroup.Group
 	var made atomic.Int64
@@ -160,8 +166,8 @@ func TestFirst(t *testing.T) {
 		t.Errorf("%d processes made the job", n)
 	}
 	pieces := int64(4*n/checkpoint.PieceLen + 3) // and a short one of each shard
-	if again := puts.Load() - 1000; again > pieces-before.Load()+8 {
-		t.Errorf("%d pieces came again after %d of %d", again, before.Load(), pieces)
+	if again := puts.Load(); again > pieces-before {
+		t.Errorf("%d pieces came again after %d of %d", again, before, pieces)
 	}
 	s.begins("big", x)
 }

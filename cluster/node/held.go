@@ -40,6 +40,7 @@ type heldFile struct {
 	verified chan struct{}
 	sections []checkpoint.Entry // valid once verified is closed, as is err
 	err      error
+	reading  sync.Mutex // held while sections are read, because calls of [Node.Answer] may be concurrent
 }
 
 // holdOf parses a request and returns its reader's files. It opens them at the reader's first request.
@@ -175,6 +176,8 @@ func (n *Node) fileRead(req []byte) (any, error) {
 		piece, err := f.Piece(q.At)
 		return ctl.Binary(checkpoint.Encode([]snapshot.Section{{Raw: piece}})), err
 	}
+	f.reading.Lock()
+	defer f.reading.Unlock()
 	all := make([]snapshot.Section, len(q.Sections))
 	defer snapshot.Recycle(all)
 	for i, entry := range q.Sections {

@@ -5,14 +5,14 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"tributary/checkpoint"
 	"tributary/comm"
-	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/pieces/flow"
 )
 
 // dialAgain is how long checkpoint transfers use the broker after a direct connection to a server has failed.
@@ -22,13 +22,11 @@ const dialAgain = time.Minute
 // delays the answer, the copies would otherwise add to that broker's load.
 const addressAttempts = 4
 
-// renewTokenEvery is how often a server renews its access token at another server's endpoint, where it lasts 15 seconds.
-const renewTokenEvery = 5 * time.Second
-
 // way is the route for checkpoint transfers from one server. It uses a direct connection while files are being fetched,
 // which avoids the broker and several copies in memory, and otherwise falls back to the broker.
 type way struct {
-	lastPiece atomic.Pointer[pieceTimes] // of the transfers in progress; nil before their first piece
+	link       *flow.Link   // of the transfers in progress; the first of them replaces it
+	firstPiece atomic.Int64 // the length of the latest file's first piece, which predicts that of the next
 
 	mu    sync.Mutex
 	users int       // transfers in progress; guarded by mu, as are all fields below
@@ -51,43 +49,10 @@ func (t *transfers) enter(to string) *way {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.users++; w.users == 1 {
-		w.lastPiece.Store(nil)
+		w.link = &flow.Link{Beating: func() bool { return t.isFit(to) }}
+		w.firstPiece.Store(checkpoint.PieceLen)
 	}
 	return w
-}
-
-// pieceTimes says when a piece was first requested, and when it arrived.
-type pieceTimes struct{ asked, arrived time.Time }
-
-// noteAnswer records that a piece has arrived which was requested at the given time.
-func (w *way) noteAnswer(asked time.Time) { w.lastPiece.Store(&pieceTimes{asked, time.Now()}) }
-
-// await returns the answer to a request that was just sent, or nil if that seems lost or ctx ends. It leaves time for
-// the pieces that are ahead on the link, because repeated requests would keep a slow link busy with duplicates.
-func (w *way) await(ctx context.Context, answer <-chan *wire.Message, shortest time.Duration, isReliable func() bool) *wire.Message {
-	sent := time.Now()
-	for since := sent; ; {
-		select {
-		case m := <-answer:
-			return m
-		case <-ctx.Done():
-			return nil
-		case <-time.After(shortest):
-		}
-		patience := shortest
-		if isReliable() {
-			patience = directPatience
-		}
-		if last := w.lastPiece.Load(); last != nil {
-			patience = max(patience, min(2*piecesAtOnce*last.arrived.Sub(last.asked), maxPiecePatience))
-			if !last.asked.After(sent) && last.arrived.After(since) {
-				since = last.arrived
-			}
-		}
-		if time.Since(since) >= patience {
-			return nil
-		}
-	}
 }
 
 // connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue
@@ -133,75 +98,6 @@ func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	w.retry = time.Now().Add(dialAgain)
 	t.job.log.Debug("no direct connection: the broker carries copies", "server", to, "err", err)
 	t.job.node.warnOfUnreachable(ctx, to, address, err)
-}
-
-// warnOfUnreachable logs that connecting to another server's endpoint has failed with err, once for each server and
-// address. An attempt that ended with its context says nothing about that server.
-func (n *Node) warnOfUnreachable(ctx context.Context, server, address string, err error) {
-	if ctx.Err() != nil {
-		return
-	}
-	hostPort, _, _ := strings.Cut(address, " ")
-	if _, warned := n.unreachable.LoadOrStore(server+" "+hostPort, true); warned {
-		return
-	}
-	n.opts.Logger.Warn("this server cannot connect to another server, so the broker carries checkpoint copies and replication "+
-		"from there, which is slower; open that port, or give that server an address that the other servers reach "+
-		"(--host of tributary run, --direct-at of tributary serve)", "server", server, "address", hostPort, "err", err)
-}
-
-// askAddress sends request to the server named to, and returns that server's endpoint and an access token for it.
-func (t *transfers) askAddress(ctx context.Context, to string, request wire.Header) (address, token string, answered bool) {
-	answer, done := t.expect(request.Seq)
-	defer done()
-	t.send(t.job.node.opts.Control, to, request, nil)
-	select {
-	case m := <-answer:
-		defer m.Release()
-		return m.Text, string(m.Tail), true
-	case <-time.After(2 * t.patience):
-	case <-ctx.Done():
-	}
-	return "", "", false
-}
-
-// dialWith connects to another server's endpoint, with the access token if this server uses tokens.
-func (t *transfers) dialWith(ctx context.Context, address, token string) (comm.Conn, error) {
-	o := &t.job.node.opts
-	if o.DialWithToken == nil {
-		return o.Dial(ctx, address)
-	}
-	return o.DialWithToken(ctx, address, t.job.rec.Name, token)
-}
-
-// renewToken repeats the request for the access token through the broker for as long as w uses conn. A server whose
-// credentials are revoked cannot do so, and loses the connection.
-func (t *transfers) renewToken(w *way, conn comm.Conn, to string, request wire.Header) {
-	time.AfterFunc(renewTokenEvery, func() {
-		if w.direct() == conn {
-			t.send(t.job.node.opts.Control, to, request, nil)
-			t.renewToken(w, conn, to, request)
-		}
-	})
-}
-
-// admit replies to another server's request with this server's direct address and an access token. Both messages
-// travel only through the broker; see [direct.ServerConn].
-func (t *transfers) admit(request *wire.Header) {
-	o := &t.job.node.opts
-	var token []byte
-	if o.Grant != nil {
-		token = []byte(t.job.grant(direct.AccessRequest{Name: request.Worker, Server: true, Session: request.Seq}))
-	}
-	t.send(o.Data, request.Worker, wire.Header{Kind: wire.Address, Seq: request.Seq, Text: o.Direct}, token)
-}
-
-// grant returns an access token for this job. Even on a trusted network, TLS protects the updates of registered clients,
-// and the key that a private job's shard sends to its backup.
-func (r *jobRun) grant(request direct.AccessRequest) string {
-	request.Job = r.rec.Name
-	request.Plain = !r.pipe.HasRegisteredClients() && r.pipe.Privacy == nil
-	return r.node.opts.Grant(request)
 }
 
 // direct returns the route's direct connection, or nil if it has none or has lost it.

@@ -51,7 +51,8 @@ func testWayOfCopies(t *testing.T, parameters int, brokerBytes uint64) {
 			o.Logger = slog.New(slog.DiscardHandler)
 			o.Control = broker.Connect(o.Name + " control")
 			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: model, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
-			x.patience = time.Minute // The answer to a repeated request could come through the broker.
+			x.addressWait = time.Minute // Without the address, pieces would come through the broker.
+			x.isFit = func(string) bool { return true }
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
 			noError(t, err)
 			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })

@@ -10,33 +10,24 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"tributary/checkpoint"
 	"tributary/cluster/host"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/pieces"
+	"tributary/internal/pieces/flow"
 	"tributary/ledger"
 )
 
-const (
-	piecesAtOnce = 4 // concurrent requests per file
-	// A request for a piece times out after piecePatience, which doubles with each of the pieceTries attempts. On a slow
-	// link it waits up to maxPiecePatience after the piece before.
-	piecePatience    = time.Second
-	maxPiecePatience = 30 * time.Second
-	pieceTries       = 3
-	// directPatience is how long a live server may take from one piece to the next on a direct connection.
-	directPatience = 10 * time.Second
-	// maxCopy bounds the copy of a shard on a server that does not know its memory.
-	maxCopy = 1 << 40
-)
+// maxCopy bounds the copy of a shard on a server that does not know its memory.
+const maxCopy = 1 << 40
 
 // transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
 type transfers struct {
-	job      *jobRun
-	patience time.Duration // the shortest timeout of a request
-	copies   *shardCopies
+	job         *jobRun
+	addressWait time.Duration
+	isFit       func(server string) bool
+	copies      *shardCopies
 
 	mu    sync.Mutex
 	waits map[uint64]chan *wire.Message // by the number of a request; guarded by mu
@@ -44,7 +35,8 @@ type transfers struct {
 }
 
 func newTransfers(r *jobRun) *transfers {
-	return &transfers{job: r, patience: piecePatience, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{},
+	return &transfers{job: r, addressWait: addressWait, isFit: r.hearsFit,
+		waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{},
 		copies: &shardCopies{job: r, all: map[ledger.Part]*shardCopy{}}}
 }
 
@@ -69,11 +61,11 @@ func (t *transfers) handle(subject string, m *wire.Message) {
 	m.Release()
 }
 
-var pieces = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }}
+var pieceBuffers = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }}
 
 func (t *transfers) give(q *wire.Header) {
-	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
-	defer pieces.Put(buf)
+	buf := pieceBuffers.Get().(*[checkpoint.PieceLen]byte)
+	defer pieceBuffers.Put(buf)
 	readAt := t.copies.readAt
 	if !wire.HandedOverOf(q).Is {
 		readAt = t.job.folder().ReadAt
@@ -143,23 +135,31 @@ func (t *transfers) download(ctx context.Context, q wire.Header, from string, w 
 	if t.hasLargeModel() { // Otherwise the first pieces of many shards' files would add up to much of the model.
 		t.connect(ctx, way, from, "")
 	}
-	first, err := t.piece(ctx, way, w, q, from, 0)
+	first, err := t.piece(ctx, way, w, q, from, 0, int(way.firstPiece.Load()))
 	size := wire.FileRangeOf(&first).FileSize
+	if err == nil {
+		way.firstPiece.Store(int64(min(size, checkpoint.PieceLen)))
+	}
 	if err != nil || size <= checkpoint.PieceLen {
 		return err
 	}
 	if first.Text != "" {
 		t.connect(ctx, way, from, first.Text)
 	}
-	g, going := errgroup.WithContext(ctx)
-	g.SetLimit(piecesAtOnce)
-	for at := uint64(checkpoint.PieceLen); at < size && going.Err() == nil; at += checkpoint.PieceLen {
-		g.Go(func() error {
-			_, err := t.piece(going, way, w, q, from, at)
-			return err
+	var requested flow.Queue[wire.Header]
+	defer requested.Clear()
+	for next := uint64(checkpoint.PieceLen); err == nil && (next < size || requested.Len() > 0); {
+		at, bytes := next, int(min(size-next, checkpoint.PieceLen))
+		if bytes == 0 || !requested.HasRoom(way.link, bytes) {
+			_, err = requested.Take()
+			continue
+		}
+		requested.Start(ctx, way.link, bytes, func(ctx context.Context) (wire.Header, error) {
+			return t.piece(ctx, way, w, q, from, at, bytes)
 		})
+		next += uint64(bytes)
 	}
-	return cmp.Or(g.Wait(), ctx.Err())
+	return err
 }
 
 // hasLargeModel reports whether the parameters fill more than a piece. A smaller model costs the broker less than new
@@ -170,27 +170,47 @@ func (t *transfers) hasLargeModel() bool {
 }
 
 // piece downloads the piece at byte offset at of what q names, passes it to w and returns the reply's header.
-// It retries after a timeout.
-func (t *transfers) piece(ctx context.Context, way *way, w pieceSink, q wire.Header, from string, at uint64) (h wire.Header, err error) {
+// bytes is the piece's expected length.
+func (t *transfers) piece(ctx context.Context, way *way, w pieceSink, q wire.Header, from string, at uint64, bytes int) (wire.Header, error) {
+	var reply *wire.Message
+	err := way.link.Do(ctx, flow.Request{
+		Call: pieces.Call{Peer: from, Bytes: bytes, Patience: flow.Patience},
+		Send: func(ctx context.Context) (_ int, err error) {
+			if reply, err = t.ask(ctx, way, q, from, at); err != nil {
+				return 0, err
+			}
+			return len(reply.Tail), nil
+		},
+		Probe: func(ctx context.Context) error {
+			refusal, err := t.ask(ctx, way, q, from, probeOffset)
+			if err == nil {
+				refusal.Release()
+			}
+			return err
+		},
+	})
+	if err != nil {
+		return wire.Header{}, err
+	}
+	return storePiece(w, reply, at)
+}
+
+// probeOffset lies beyond the end of every file, so servers of all releases answer a request for it with a short error.
+const probeOffset = 1 << 62
+
+// ask sends one request for the piece at byte offset at, and waits for the reply until ctx ends.
+func (t *transfers) ask(ctx context.Context, way *way, q wire.Header, from string, at uint64) (*wire.Message, error) {
 	q.At = at
 	q.Seq = rand.Uint64()
 	answer, done := t.expect(q.Seq)
 	defer done()
-	asked := time.Now()
-	for try := range pieceTries {
-		conn := way.direct()
-		t.send(cmp.Or(conn, t.job.node.opts.Control), from, q, nil)
-		isReliable := func() bool { return conn != nil && conn.Connected() && t.hears(from) }
-		m := way.await(ctx, answer, t.patience<<try, isReliable)
-		if m != nil {
-			way.noteAnswer(asked)
-			return storePiece(w, m, at)
-		}
-		if ctx.Err() != nil {
-			return h, ctx.Err()
-		}
+	t.send(cmp.Or(way.direct(), t.job.node.opts.Control), from, q, nil)
+	select {
+	case m := <-answer:
+		return m, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	return h, errors.New("the server does not answer")
 }
 
 // storePiece writes the piece in the reply m to w at byte offset at. It releases m, and returns its header.
@@ -206,12 +226,12 @@ func storePiece(w pieceSink, m *wire.Message, at uint64) (h wire.Header, err err
 	return m.Header, w(m.Tail, at, size)
 }
 
-// hears reports whether the named server sends heartbeats.
-func (t *transfers) hears(server string) (alive bool) {
-	if d := t.job.host.Load(); d != nil {
-		d.look(func(h *host.Host) { alive = h.Hears(server) })
+// hearsFit reports whether the named server sends heartbeats that report no fault.
+func (r *jobRun) hearsFit(server string) (fit bool) {
+	if d := r.host.Load(); d != nil {
+		d.look(func(h *host.Host) { fit = h.HearsFit(server) })
 	}
-	return alive
+	return fit
 }
 
 // expect registers a request number and returns the channel that receives its reply. The caller must call done to

@@ -40,6 +40,10 @@ func TestCopyOverSlowLink(t *testing.T) {
 			var sent atomic.Int32
 			link, err := out.Subscribe(comm.FilesSubject("j", "a", "b"), func(_ string, m *wire.Message) {
 				defer m.Release()
+				if m.At > pieces*checkpoint.PieceLen {
+					holder.send(out, "b", wire.Header{Kind: wire.Piece, Seq: m.Seq, Code: wire.ErrGone}, nil)
+					return
+				}
 				<-time.After(8 * checkpoint.PieceLen * time.Microsecond / megabits)
 				h := wire.Header{Kind: wire.Piece, Seq: m.Seq}
 				wire.FileRange{Offset: m.At, FileSize: pieces * checkpoint.PieceLen}.Put(&h)
@@ -53,7 +57,7 @@ func TestCopyOverSlowLink(t *testing.T) {
 			}
 			err = copies.Wait()
 			<-time.After(time.Hour) // The link sends what was asked for twice.
-			if err != nil || sent.Load() > c.files*(pieces+2) {
+			if err != nil || sent.Load() != c.files*pieces {
 				t.Errorf("%d Mbit/s: %d pieces were sent for %d: %v", megabits, sent.Load(), c.files*pieces, err)
 			}
 

@@ -55,10 +55,11 @@ func Check(c *admin.Checkpoint, state bool) error {
 	return nil
 }
 
-// Model writes the model in checkpoint c to w as a safetensors file. It streams the data: only a few of the
-// checkpoint's sections are in memory at a time, plus one for each chunk while it writes an embedding table.
+// Model writes the model in checkpoint c to w as a safetensors file. It streams the data: only the sections
+// that are read ahead are in memory, plus two for each chunk while it writes an embedding table.
 func Model(ctx context.Context, c *admin.Checkpoint, w io.Writer, o Options) (*Written, error) {
 	s, meta := newSections(ctx, c), map[string]string{}
+	defer s.close()
 	maps.Copy(meta, o.Meta)
 	tensors, rows, err := s.tables(o, meta)
 	if err != nil {
@@ -107,9 +108,14 @@ func Model(ctx context.Context, c *admin.Checkpoint, w io.Writer, o Options) (*W
 // Params returns the flat parameter vector of checkpoint c, with the values to use for evaluation and inference.
 func Params(ctx context.Context, c *admin.Checkpoint) ([]float32, error) {
 	l, s := c.Plan.Layout, newSections(ctx, c)
-	params := make([]float32, 0, l.P)
+	defer s.close()
+	var tensors []*tensorValues
 	for i := range l.Tensors {
-		err := s.each(s.served(&l.Tensors[i]), &l.Tensors[i], func(x []float32) error {
+		tensors = append(tensors, s.request(s.served(&l.Tensors[i]), &l.Tensors[i]))
+	}
+	params := make([]float32, 0, l.P)
+	for _, values := range tensors {
+		err := values.each(func(x []float32) error {
 			params = append(params, x...)
 			c.Progress("reading the model: " + measure.FormatProgress(4*int64(len(params)), 4*int64(l.P)))
 			return nil
@@ -122,10 +128,12 @@ func Params(ctx context.Context, c *admin.Checkpoint) ([]float32, error) {
 }
 
 // dense describes a tensor of the model file, with the given name and the shape of t. Its data come from the
-// checkpoint: the argument section names the sections to read, and t gives the range.
+// checkpoint: the argument section names the sections to read, and t gives the range. Such tensors must be
+// written in the order of these calls.
 func (s *sections) dense(name, section string, t *layout.Tensor) tensor {
+	values := s.request(section, t)
 	return tensor{Tensor: checkpoint.Tensor{Name: name, Type: "F32", Shape: t.Shape}, write: func(w io.Writer) error {
-		return s.each(section, t, func(x []float32) error { _, err := w.Write(wire.Bytes32(x)); return err })
+		return values.each(func(x []float32) error { _, err := w.Write(wire.Bytes32(x)); return err })
 	}}
 }
 

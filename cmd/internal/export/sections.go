@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/snapshot"
-	"tributary/table"
 )
 
 // paramsSection is the name of the checkpoint sections that hold the training parameters, as workers receive them.
@@ -22,7 +20,10 @@ type sections struct {
 	ctx    context.Context
 	c      *admin.Checkpoint
 	byName map[string][]place // the locations of the sections with each name, sorted by parameter range
-	latest map[string]batch   // caches the last batch of each name, because many small tensors may share a section
+
+	// Each reader's sections must be used in the order in which they were requested.
+	values, small *admin.SectionReader      // of values for each parameter, and of other state
+	latest        map[string]*sharedSection // the last request of each name from values
 }
 
 // place locates a section: the index of its file, its index in that file, and the range of parameters that it covers.
@@ -31,8 +32,10 @@ type place struct {
 	layout.Range
 }
 
+// newSections returns the sections of c. The caller must call close.
 func newSections(ctx context.Context, c *admin.Checkpoint) *sections {
-	s := &sections{ctx, c, map[string][]place{}, map[string]batch{}}
+	s := &sections{ctx: ctx, c: c, byName: map[string][]place{}, latest: map[string]*sharedSection{},
+		values: c.NewSectionReader(ctx, nil), small: c.NewSectionReader(ctx, nil)}
 	for k, f := range c.Files {
 		for i, e := range f.Sections {
 			s.byName[e.Name] = append(s.byName[e.Name], place{k, i, layout.Range{Lo: e.Lo, Hi: e.Hi}})
@@ -44,54 +47,77 @@ func newSections(ctx context.Context, c *admin.Checkpoint) *sections {
 	return s
 }
 
-// batch holds consecutive sections with the same name. Its first field is the index of sections[0] in byName[name].
-type batch struct {
-	first    int
-	sections []snapshot.Section
+func (s *sections) close() {
+	s.values.Close()
+	s.small.Close()
 }
 
-// get returns the i-th section with the given name. It also prefetches the small sections that follow in the same file.
-func (s *sections) get(name string, i int, rows *table.Selection) (_ *snapshot.Section, err error) {
-	b := s.latest[name]
-	if i < b.first || i >= b.first+len(b.sections) {
-		places, bytes := s.byName[name][i:], 0
-		var entries []int
-		for _, p := range places {
-			if bytes += s.c.Files[p.file].Sections[p.entry].Bytes; entries != nil && (p.file != places[0].file || bytes > checkpoint.PieceLen) {
-				break
-			}
-			entries = append(entries, p.entry)
-		}
-		snapshot.Recycle(b.sections)
-		b.first = i
-		b.sections, err = s.c.Sections(s.ctx, places[0].file, entries, rows)
-		if s.latest[name] = b; err != nil {
-			return nil, err
-		}
-	}
-	return &b.sections[i-b.first], nil
+// sharedSection is a requested section, which may have the values of many small tensors.
+type sharedSection struct {
+	place
+	pending *admin.PendingSection
+	users   int // the tensors that have not read it yet
 }
 
-// each calls f, piece by piece and in order, with the values for tensor t from the sections with the given name.
-func (s *sections) each(name string, t *layout.Tensor, f func([]float32) error) error {
+// tensorValues holds the requests for a tensor's values in the sections of one name.
+type tensorValues struct {
+	layout.Range
+	sections []*sharedSection
+	missing  func() error
+}
+
+// request requests the values for tensor t from the sections with the given name.
+func (s *sections) request(name string, t *layout.Tensor) *tensorValues {
+	v := &tensorValues{Range: layout.Range{Lo: t.Offset, Hi: t.Offset + t.Len}, missing: func() error { return s.lacks(name, t.Name) }}
 	places := s.byName[name]
-	for at, end := t.Offset, t.Offset+t.Len; at < end; {
+	for at := v.Lo; at < v.Hi; {
 		i, _ := slices.BinarySearchFunc(places, at, func(p place, at int) int { return cmp.Compare(p.Hi-1, at) })
 		if i == len(places) || places[i].Lo > at {
-			return s.lacks(name, t.Name)
+			break
 		}
-		x, err := s.get(name, i, nil)
+		p := places[i]
+		if last := s.latest[name]; last == nil || last.place != p || last.users == 0 {
+			s.latest[name] = &sharedSection{place: p, pending: s.values.Request(p.file, p.entry)}
+		}
+		s.latest[name].users++
+		v.sections = append(v.sections, s.latest[name])
+		at = p.Hi
+	}
+	return v
+}
+
+// each calls f with the values, section by section and in order, and frees them. It may be called once.
+func (v *tensorValues) each(f func([]float32) error) error {
+	at := v.Lo
+	for _, shared := range v.sections {
+		x, err := shared.pending.Wait()
 		if err != nil {
 			return err
 		}
-		if x.Range != places[i].Range || len(x.F32) != x.Len() {
-			return s.lacks(name, t.Name)
+		if x.Range != shared.Range || len(x.F32) != x.Len() {
+			return v.missing()
 		}
-		hi := min(end, x.Hi)
+		hi := min(v.Hi, x.Hi)
 		if err := f(x.F32[at-x.Lo : hi-x.Lo]); err != nil {
 			return err
 		}
 		at = hi
+		shared.users--
+		if shared.users == 0 {
+			snapshot.Recycle([]snapshot.Section{*x})
+			shared.pending = nil
+		}
+	}
+	if at < v.Hi {
+		return v.missing()
+	}
+	return nil
+}
+
+// requestSmall requests a section of which each shard has a complete copy. It returns nil if there is none.
+func (s *sections) requestSmall(name string) *admin.PendingSection {
+	if places := s.byName[name]; len(places) > 0 {
+		return s.small.Request(places[0].file, places[0].entry)
 	}
 	return nil
 }

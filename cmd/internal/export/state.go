@@ -48,10 +48,11 @@ func smallStates(rule *optim.Spec, tensors []layout.Tensor) (all []smallState) {
 
 // updates returns the number of updates that the job has applied up to the checkpoint.
 func (s *sections) updates() (uint64, error) {
-	if len(s.byName[snapshot.Applied]) == 0 {
+	applied := s.requestSmall(snapshot.Applied)
+	if applied == nil {
 		return s.c.Step() * s.updatesPerStep(), nil
 	}
-	x, err := s.get(snapshot.Applied, 0, nil) // The ranks of an asynchronous job may be at different steps.
+	x, err := applied.Wait() // The ranks of an asynchronous job may be at different steps.
 	if err != nil || len(x.F64) == 0 {
 		return 0, cmp.Or(err, s.lacks(snapshot.Applied, s.c.Record.Name))
 	}
@@ -74,12 +75,13 @@ func (s *sections) state(meta map[string]string, updates uint64) (all []tensor) 
 		}
 	}
 	for _, small := range smallStates(rule, tensors) {
+		pending := s.requestSmall(small.section)
 		all = append(all, tensor{Tensor: checkpoint.Tensor{Name: small.tensor, Type: "F64", Shape: []int{small.len}}, write: func(w io.Writer) error {
-			if len(s.byName[small.section]) == 0 {
+			if pending == nil {
 				return s.lacks(small.section, small.tensor)
 			}
-			x, err := s.get(small.section, 0, nil) // Each shard's copy of this state is complete, so read only the first.
-			delete(s.latest, small.section)
+			x, err := pending.Wait()
+			pending = nil // This frees the section.
 			if err == nil && len(x.F64) != small.len {
 				err = s.lacks(small.section, small.tensor)
 			}

@@ -101,62 +101,20 @@ func (s *sections) tables(o Options, meta map[string]string) (all []tensor, coun
 	return all, counts, nil
 }
 
-// cursor reads the selected rows of one chunk in ascending order of their ids.
-type cursor struct {
-	pieces []place // the chunk's sections that have not been read yet
-	row    table.Row
-	rest   []byte
-}
-
-// cursors returns a cursor for each chunk of table t. Call advance to move a cursor to its first selected row.
-func (s *sections) cursors(t *table.Table, rows table.Selection) ([]*cursor, error) {
-	l, first := s.c.Plan.Layout, table.Place{Table: t.Name}.String()
-	all := make([]*cursor, l.Chunks())
-	if len(s.byName[first]) != len(all) {
-		return nil, s.lacks(first, t.Name)
-	}
-	defer delete(s.latest, first) // Drop the cached batch, because the next call selects other rows or values.
-	for i := range all {
-		x, err := s.get(first, i, &rows)
-		if err != nil {
-			return nil, err
-		}
-		all[i] = &cursor{rest: x.Raw}
-	}
-	for index := 1; ; index++ {
-		places := s.byName[table.Place{Table: t.Name, Index: index}.String()]
-		if len(places) == 0 {
-			return all, nil
-		}
-		for _, p := range places {
-			c := all[p.Lo/l.ChunkLen]
-			c.pieces = append(c.pieces, p)
-		}
-	}
-}
-
-// advance moves c to its next row, and reports whether there is one.
-func (s *sections) advance(c *cursor, rows table.Selection) (ok bool, err error) {
-	for {
-		if c.row, c.rest, ok = rows.Cut(c.rest); ok || len(c.pieces) == 0 {
-			return ok, nil
-		}
-		asked := rows // Taking the address of a copy keeps rows from escaping to the heap.
-		x, err := s.c.Sections(s.ctx, c.pieces[0].file, []int{c.pieces[0].entry}, &asked)
-		if err != nil {
-			return false, err
-		}
-		c.rest, c.pieces = x[0].Raw, c.pieces[1:]
-	}
-}
-
 // count returns the number of rows of t whose last update is later than the given model version.
 func (s *sections) count(t *table.Table, after uint64) (n int, err error) {
-	all, err := s.cursors(t, table.Selection{After: after})
-	for i, c := range all {
-		s.c.Progress(fmt.Sprintf("counting the rows of table %s: chunk %d of %d", t.Name, i+1, len(all)))
+	scan, err := s.scan(t, table.Selection{After: after})
+	if err != nil {
+		return 0, err
+	}
+	defer scan.reader.Close()
+	for _, c := range scan.cursors {
+		c.request(len(c.unrequested))
+	}
+	for i, c := range scan.cursors {
+		s.c.Progress(fmt.Sprintf("counting the rows of table %s: chunk %d of %d", t.Name, i+1, len(scan.cursors)))
 		for more := true; more && err == nil; {
-			if more, err = s.advance(c, table.Selection{After: after}); more {
+			if more, err = c.advance(); more {
 				n++
 			}
 		}
@@ -164,16 +122,26 @@ func (s *sections) count(t *table.Table, after uint64) (n int, err error) {
 	return n, err
 }
 
-// unchanged returns a JSON object that maps row ids to checksums, for up to 64 rows of t whose last update was at or
+// unchangedRows is the most rows that [sections.unchanged] describes.
+const unchangedRows = 64
+
+// unchanged returns a JSON object that maps row ids to checksums, for some rows of t whose last update was at or
 // shortly before the given model version. A program that applies a --since export compares these checksums with its
 // earlier export, to check that the two belong together. The object is empty only if all rows have changed.
 func (s *sections) unchanged(t *table.Table, after uint64) (string, error) {
-	rows, sums := table.Selection{Hi: t.Dim}, map[int64]uint32{}
-	all, err := s.cursors(t, rows)
-	for _, c := range all {
+	scan, err := s.scan(t, table.Selection{Hi: t.Dim})
+	if err != nil {
+		return "", err
+	}
+	defer scan.reader.Close()
+	for _, c := range scan.cursors[:min(len(scan.cursors), unchangedRows)] {
+		c.request(1)
+	}
+	sums := map[int64]uint32{}
+	for _, c := range scan.cursors {
 		var best table.Row
-		for more := len(sums) < 64; more && err == nil && (best.Values == nil || len(c.rest) > 0); {
-			if more, err = s.advance(c, rows); more && c.row.Last <= after && c.row.Last >= best.Last {
+		for more := len(sums) < unchangedRows; more && err == nil && (best.Values == nil || len(c.rest) > 0); {
+			if more, err = c.advance(); more && c.row.Last <= after && c.row.Last >= best.Last {
 				best = c.row
 			}
 		}
@@ -187,13 +155,15 @@ func (s *sections) unchanged(t *table.Table, after uint64) (string, error) {
 
 // merge writes encode(row) to w for each selected row of t, merging the chunks' rows in ascending order of id.
 func (s *sections) merge(t *table.Table, rows table.Selection, w io.Writer, encode func(table.Row) []byte) error {
-	all, err := s.cursors(t, rows)
+	scan, err := s.scan(t, rows)
 	if err != nil {
 		return err
 	}
+	defer scan.reader.Close()
+	scan.readEvenly()
 	var next byID
-	for _, c := range all {
-		if more, err := s.advance(c, rows); err != nil {
+	for _, c := range scan.cursors {
+		if more, err := c.advance(); err != nil {
 			return err
 		} else if more {
 			heap.Push(&next, c)
@@ -203,7 +173,7 @@ func (s *sections) merge(t *table.Table, rows table.Selection, w io.Writer, enco
 		if _, err := w.Write(encode(next[0].row)); err != nil {
 			return err
 		}
-		if more, err := s.advance(next[0], rows); err != nil {
+		if more, err := next[0].advance(); err != nil {
 			return err
 		} else if more {
 			heap.Fix(&next, 0)
