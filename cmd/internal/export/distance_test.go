@@ -17,7 +17,8 @@ import (
 )
 
 // modelWithRows writes a model file for denseFile with n rows of the table user.
-func modelWithRows(t *testing.T, n, dim int) string {
+func modelWithRows(t *testing.T, n int) string {
+	const dim = 2
 	file, _, err := checkpoint.SafetensorsHeaderOf([]checkpoint.Tensor{{Name: "user.ids", Type: "I64", Shape: []int{n}},
 		{Name: "user.rows", Type: "F32", Shape: []int{n, dim}}, {Name: "w", Type: "F32", Shape: []int{7, 5}}, {Name: "b", Type: "F32", Shape: []int{3}}}, nil)
 	noError(t, err)
@@ -36,8 +37,8 @@ func TestDistantExportReadsAhead(t *testing.T) {
 		tensors += fmt.Sprintf("{name: w%d, shape: [25000], init: {kind: uniform, scale: 1}},", i)
 	}
 	for from, sets := range map[string][]string{
-		"":                            {"model.tensors=[" + tensors + "]", "chunk=131072", "optimizer.rule=adamw", "steps=1"},
-		modelWithRows(t, 100_000, 16): {userTable, "embeddings.user.dim=16", "steps=1"},
+		"":                        {"model.tensors=[" + tensors + "]", "chunk=131072", "optimizer.rule=adamw", "steps=1"},
+		modelWithRows(t, 400_000): {userTable, "steps=1"},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			j := finishJob(t, from, sets...)
