@@ -178,7 +178,7 @@ def with_lightning(net, divides, **options):
 
         test_step, on_test_end = validation_step, on_validation_end
 
-    trainer = lightning_trainer(max_epochs=2, limit_train_batches=STEPS // 2, limit_test_batches=BATCHES - 1, num_sanity_val_steps=0)
+    trainer = lightning_trainer(max_epochs=2, limit_train_batches=STEPS // 2, limit_test_batches=BATCHES - 1, num_sanity_val_steps=1)
     tributary.lightning.adopt(trainer, ranks=RANKS, **options, **({"divide_evaluation": True} if divides else {}))
     net.leads = lambda: trainer.is_global_zero
     module = Module()

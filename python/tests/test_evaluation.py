@@ -3,6 +3,7 @@
 import collections
 import copy
 import functools
+import gc
 import importlib
 import importlib.util
 import itertools
@@ -46,6 +47,7 @@ class Forked(unittest.TestCase):
         torch.optim.SGD([torch.zeros(1)], 1)  # The first optimizer imports for seconds.
         for name in cls.imports:
             importlib.import_module(name)
+        gc.freeze()  # Otherwise each forked process would visit, and copy, all these objects.
 
     def fork(self, count, function, killed=0, patience=HANG_SECONDS):
         """Calls function(index, **options of a new job) in some processes, and returns their folder."""
@@ -189,6 +191,7 @@ class OwnLoop(SameBits, Forked):
                 with self.assertLogs("tributary") as logs:
                     self.assertEqual(opt.map(function, batches), expected)
                 self.assertIn(reason, logs.output[0])
+            self.assertEqual(opt.map(abs, [-1, -2], model=torch.jit.script(torch.nn.BatchNorm1d(2))), [1, 2])
             self.assertEqual(opt.map(lambda i: opt._divider._board._end() or i, range(3)), [0, 1, 2])
 
         self.fork(1, script)
@@ -206,7 +209,6 @@ class OwnLoop(SameBits, Forked):
 
         self.assert_divided(self.fork(2, script))
 
-    @long
     def test_long_waits_are_reported_once(self):
         def script(divides, _, **options):
             evaluation_waits.LEAST = evaluation_waits.SHARE = 0
@@ -273,6 +275,15 @@ class Trainer(SameBits, Forked):
     def test_a_killed_leader(self):
         """Its successor evaluates and saves in its place."""
         self.compare(2, "kill")
+
+    def test_a_step_is_not_saved_twice_when_the_lead_moves(self):
+        def script(_, job, **options):
+            trainer = tributary.hf.Trainer(Network(), arguments(), train_dataset=examples(0), eval_dataset=examples(1),
+                                           job=job, ranks=2, job_options=options)
+            with mock.patch("tributary.hf._forms.Ranked.has_first_rank", property(lambda form: form.step >= 2)):
+                trainer.train()
+
+        self.assertEqual([path.name for path in self.fork(1, script).glob("out/checkpoint-*")], ["checkpoint-4"])
 
     def test_released_scripts_keep_their_results(self):
         class Masking:

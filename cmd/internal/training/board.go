@@ -34,11 +34,24 @@ type boardRequest struct {
 	Submission string `json:"submission"`
 }
 
-// open joins the board of a job. Federated jobs have none, because their sites must not see each other's results.
+// open joins the board of a job.
 func (b *boardState) open(ctx context.Context, q *boardRequest) error {
 	submission := cmp.Or(q.Submission, noSubmission)
 	if err := cmp.Or(comm.ValidToken(q.Name), comm.ValidToken(submission)); err != nil {
 		return attach.ErrUsage.Wrap(err)
+	}
+	err := b.checkJob(ctx, q)
+	if err == nil {
+		b.board, err = board.Open(ctx, comm.Raw(b.Control), q.Name, submission, b.Reader().Name)
+	}
+	return err
+}
+
+// checkJob refuses a job that the credentials do not allow. It also refuses a federated one, because sites must not see
+// each other's results.
+func (b *boardState) checkJob(ctx context.Context, q *boardRequest) error {
+	if q.Submission == "" && b.WorkerFile != nil { // Reading the record would wait for a job that may never exist.
+		return b.WorkerFile.Check(q.Name, "")
 	}
 	limited, cancel := context.WithTimeout(ctx, b.Patience)
 	defer cancel()
@@ -49,8 +62,7 @@ func (b *boardState) open(ctx context.Context, q *boardRequest) error {
 	if err == nil && rec.Spec.IsFederated() {
 		return attach.ErrUsage.Errorf("job %q is federated, and its sites share no results with each other", q.Name)
 	}
-	b.board, err = board.Open(ctx, comm.Raw(b.Control), q.Name, submission, b.Reader().Name)
-	return err
+	return nil
 }
 
 type postRequest struct {

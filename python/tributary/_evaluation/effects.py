@@ -83,10 +83,14 @@ class _Container:
         return []
 
     def restore(self) -> None:
+        if isinstance(self.live, dict):  # It is never empty meanwhile, because other threads may read attributes.
+            for key in self.live.keys() - self._keys:
+                del self.live[key]
+            for key, value in zip(self._keys, self._values):
+                self.live[key] = value
+            return
         self.live.clear()
-        if isinstance(self.live, dict):
-            self.live.update(dict(zip(self._keys, self._values)))
-        elif isinstance(self.live, set):
+        if isinstance(self.live, set):
             self.live.update(self._values)
         else:
             self.live.extend(self._values)
@@ -137,7 +141,7 @@ class Snapshot:
         queue: collections.deque = collections.deque(((name,), x) for name, x in roots.items())
         while queue:
             path, x = queue.popleft()
-            if id(x) in seen:
+            if id(x) in seen or issubclass(type(x), torch.utils.data.Dataset):
                 continue
             seen.add(id(x))
             if type(x) is np.ndarray and x.flags.writeable:

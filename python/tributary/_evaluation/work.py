@@ -1,5 +1,6 @@
 """Computes single batches of an evaluation, and makes sure that their results do not depend on the process."""
 
+import contextlib
 import dataclasses
 import hashlib
 import itertools
@@ -53,6 +54,15 @@ def _weights_of(model: torch.nn.Module) -> list[torch.Tensor]:
     return [t for t in dense if not t.is_meta and not t.is_quantized]
 
 
+@contextlib.contextmanager
+def _inspecting() -> Iterator[None]:
+    """Surrounds code that looks into the script's objects. A kind that it does not know must not end the script."""
+    try:
+        yield
+    except (AttributeError, RuntimeError, TypeError, ValueError) as e:
+        raise Undivided(f"its model or its data cannot be inspected: {e!r:.200}") from e
+
+
 class Work:
     """One process's part in an evaluation. Its methods raise `Undivided`, after which `undo` leaves no trace of it.
 
@@ -63,6 +73,7 @@ class Work:
         dropped: An attribute of the model whose changes were undone.
     """
 
+    @_inspecting()
     def __init__(self, evaluation: Evaluation, seed: int) -> None:
         self._evaluation = evaluation
         self._seed = seed
@@ -94,9 +105,10 @@ class Work:
         self.count = len(order)
         self._reader.begin(order, self._seed)
         self._first = self._read(1)
-        self._of_model = OwnGenerators(evaluation.model, evaluation.function)
-        sums = [checksum_of_whole(t) for t in self._weights]
-        return digest(order, checksum_of(self._first), [int(x) for x in sums], evaluation.model.training)
+        with _inspecting():
+            self._of_model = OwnGenerators(evaluation.model, evaluation.function)
+            sums = [checksum_of_whole(t) for t in self._weights]
+            return digest(order, checksum_of(self._first), [int(x) for x in sums], evaluation.model.training)
 
     def compute(self, batch: int, plan: int) -> tuple[Any, Appended]:
         """Returns the result of the lowest batch of a plan, and the items that it has appended to lists."""

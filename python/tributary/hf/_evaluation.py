@@ -44,6 +44,8 @@ class Evaluations:
 
     def _divides(self, trainer: Any) -> bool:
         asked = trainer.divide_evaluation
+        if asked is False:
+            self._divider.advise("to divide it, set trainer.divide_evaluation = True")
         if not (self._divider.has_peers if asked is None else asked) or trainer.args.world_size > 1:
             return False
         if trainer._diloco is not None:

@@ -93,7 +93,7 @@ class DividedLoop:
 
         def log(name: str, value: Any, *args: Any, **options: Any) -> None:
             metric = next((key for key, m in self._metrics.by_name.items() if m is value), None)
-            if options.get("batch_size") is None:
+            if metric is None and options.get("batch_size") is None:
                 options["batch_size"] = self._size_of(batch)
             if options.get("reduce_fx") in REDUCTIONS:
                 options["reduce_fx"] = REDUCTIONS[options["reduce_fx"]]

@@ -6,8 +6,6 @@ import time
 import traceback
 import weakref
 
-import torch
-
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from .check import Check, Push
@@ -74,7 +72,7 @@ class EvaluationWaits(Check):
             return
         if not self._is_sampling:
             self._start()
-        elif seconds and self.advice:
+        elif seconds > SAMPLE_EVERY and self.advice:  # A single sample may be a part of the training, as in a GAN.
             self._count(seconds)
 
     def _start(self) -> None:
@@ -95,13 +93,13 @@ class EvaluationWaits(Check):
         if not self._member.trains or MESSAGE in self._member.warn:
             return False
         in_eval_mode = self._was_training and not self._tensors.model.training
-        self._samples += in_eval_mode or self._announces and due.begun != due.turn and _runs_module(self._trainer)
+        self._samples += in_eval_mode or self._announces and due.begun != due.turn and self._runs_model()
         return True
 
-
-def _runs_module(thread: int) -> bool:
-    frames = traceback.walk_stack(sys._current_frames().get(thread) or sys._getframe())
-    return any(frame.f_code is torch.nn.Module._call_impl.__code__ for frame, _ in frames)
+    def _runs_model(self) -> bool:
+        forward = getattr(self._tensors.model.forward, "__code__", None)
+        frames = traceback.walk_stack(sys._current_frames().get(self._trainer) or sys._getframe())
+        return any(frame.f_code is forward for frame, _ in frames)
 
 
 def _sample(reference: "weakref.ref[EvaluationWaits]") -> None:
