@@ -21,6 +21,7 @@ TORCH = [
     ("1.13", "torch.optim.lr_scheduler", "", "_LRScheduler"),
     ("1.13", "torch.optim.lr_scheduler", "SequentialLR", "_schedulers"),
     ("1.13", "torch.cuda.amp", "GradScaler", "_enabled _per_optimizer_states"),
+    ("1.13", "torch._utils", "", "_flatten_dense_tensors"),
     ("1.13", "torch.nn.modules.module", "", "_global_forward_hooks _global_forward_pre_hooks"),
     ("2.6", "torch.optim.optimizer", "", "_global_optimizer_pre_hooks"),
     ("2.6", "torch.optim", "Optimizer", "_optimizer_step_pre_hooks"),

@@ -324,7 +324,7 @@ class Trainer(SameBits, Forked):
                 ("changes model.total", dict(effect=lambda net, _: net.total.data.add_(1))),
                 ("forward hook", dict(hooks=True)),
             ):
-                self.assertEqual(outcome(trainer, None, **case), outcome(trainer, False, **case), reason)
+                self.assertEqual(outcome(trainer, False, **case), outcome(trainer, None, **case), reason)
                 self.assertIn(reason, trainer._evaluations._divider._waits.advice)
             with self.assertLogs("tributary") as logs:
                 outcome(trainer, True, lambda net, i: setattr(net, "count", i + random.random()), hooks=True)

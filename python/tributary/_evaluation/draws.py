@@ -36,8 +36,10 @@ def _set_state(generator: Any, state: Any) -> None:
 
 
 def _comparable(state: Any) -> Any:
-    if isinstance(state, (torch.Tensor, np.ndarray)):
-        return np.asarray(state).tobytes()
+    if type(state) is torch.Tensor:
+        state = state.numpy()
+    if type(state) is np.ndarray:
+        return state.tobytes()
     if isinstance(state, dict):
         return [_comparable(x) for x in state.values()]
     return [_comparable(x) for x in state] if isinstance(state, tuple) and len(state) < LONGEST else state
@@ -128,7 +130,7 @@ class OwnGenerators(States):
         self._unset = [(fields, name) for fields in holders for name, x in list(fields.items()) if x is None]
 
     def _made(self) -> list[tuple[dict, str]]:
-        return [(fields, name) for fields, name in self._unset if _is_generator(fields.get(name))]
+        return [(d, name) for d, name in self._unset if d.get(name) is not None and _is_generator(d[name])]
 
     def have_changed(self) -> bool:
         return super().have_changed() or bool(self._made())

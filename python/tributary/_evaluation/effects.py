@@ -3,9 +3,10 @@
 import collections
 import contextlib
 import functools
+import itertools
 import operator
 import types
-from typing import Any, Iterable, Iterator, Optional
+from typing import Any, Iterable, Iterator, Optional, Sequence
 
 import numpy as np
 import torch
@@ -16,8 +17,9 @@ from .._base.script_files import UserCode, is_library
 LONGEST = 1000  # Of a longer container, only the length is watched.
 COPIED = 16 << 20  # bytes of the smallest arrays and tensors; of the other tensors, only the version is watched
 CONTAINERS = (dict, list, set, collections.deque)
+_PLAIN = {type(None), bool, int, float, str}
 _MEMBERS = ("_modules", "_buffers", "_parameters")
-_UNWATCHED = vars(torch.nn.Module()).keys() - {*_MEMBERS, "_forward_hooks", "_forward_pre_hooks"}
+_UNWATCHED = vars(torch.nn.Module()).keys() - {*_MEMBERS, "training", "_forward_hooks", "_forward_pre_hooks"}
 
 Path = tuple  # the keys, indexes and attributes that lead to a value
 Appended = list[tuple[Path, list]]
@@ -54,16 +56,14 @@ class _Container:
         self.path = path
         self.live = live
         self._keys = list(live)
-        self._values = list(self._contents())
-
-    def _contents(self) -> Iterable:
-        return self.live.values() if isinstance(self.live, dict) else self.live
+        self.contents = live.values() if isinstance(live, dict) else live  # It follows the container's changes.
+        self._values = list(self.contents)
 
     def is_untouched(self) -> bool:
         length = len(self._values)
         if len(self.live) != length:
             return False
-        return not 0 < length <= LONGEST or all(map(operator.is_, self._contents(), self._values))
+        return not 0 < length <= LONGEST or all(map(operator.is_, self.contents, self._values))
 
     def changes(self) -> list[Path]:
         if not isinstance(self.live, dict):
@@ -96,27 +96,46 @@ class _Container:
             self.live.extend(self._values)
 
 
+class _Containers:
+    """Finds the containers that were touched. A large model has thousands, so one pass in C first looks at them all."""
+
+    def __init__(self, containers: list[_Container]) -> None:
+        self._containers = containers
+        self._contents = [c.contents for c in containers]
+        self._lengths = list(map(len, self._contents))
+        self._short = [x for x in self._contents if 0 < len(x) <= LONGEST]
+        self._values = list(itertools.chain.from_iterable(self._short))
+
+    def resized(self) -> list[_Container]:
+        return list(itertools.compress(self._containers, map(operator.ne, map(len, self._contents), self._lengths)))
+
+    def touched(self) -> list[_Container]:
+        if not self.resized() and all(map(operator.is_, itertools.chain.from_iterable(self._short), self._values)):
+            return []
+        return [c for c in self._containers if not c.is_untouched()]
+
+
 class _Tensors:
     """Tensors that may change in place, and copies of them."""
 
     def __init__(self, found: list[tuple[Path, torch.Tensor]]) -> None:
-        self._copies: dict[torch.device, list[tuple[Path, torch.Tensor, torch.Tensor]]] = {}
+        self._copies: dict[tuple, list[tuple[Path, torch.Tensor, torch.Tensor]]] = {}  # by device and type
         self._versions = []
         room = COPIED
         for path, t in sorted(found, key=lambda item: item[1].numel()):
             room -= t.numel() * t.element_size()
             if room >= 0:
-                self._copies.setdefault(t.device, []).append((path, t, t.detach().clone()))
+                self._copies.setdefault((t.device, t.dtype), []).append((path, t, t.detach().clone()))
             elif not t.is_inference():
                 self._versions.append((path, t, t._version))
-        self._joined = {device: self._join(device) for device in self._copies}
+        self._joined = {kind: self._join(kind).clone() for kind in self._copies}
 
-    def _join(self, device: torch.device) -> torch.Tensor:
-        return torch.cat([_bytes_of(t).to(device) for _, t, _ in self._copies[device]])
+    def _join(self, kind: tuple) -> torch.Tensor:
+        return _bytes_of(torch._utils._flatten_dense_tensors([t for _, t, _ in self._copies[kind]]))
 
     def _changed(self) -> Iterator[tuple[Path, torch.Tensor, torch.Tensor]]:
-        for device, copies in self._copies.items():
-            if not torch.equal(self._join(device), self._joined[device]):  # This waits for the device only once.
+        for kind, copies in self._copies.items():
+            if not torch.equal(self._join(kind), self._joined[kind]):  # Each comparison waits for the device.
                 yield from (x for x in copies if not _is_same(_bytes_of(x[1]), _bytes_of(x[2])))
 
     def changes(self) -> list[Path]:
@@ -134,7 +153,7 @@ class Snapshot:
     """The attributes of some objects, with the containers, tensors, modules and objects of the script in them."""
 
     def __init__(self, roots: dict[str, Any], ignored: Iterable[object] = ()) -> None:
-        self._containers: list[_Container] = []
+        self._found: list[_Container] = []
         tensors = []
         is_users = functools.lru_cache(maxsize=None)(UserCode().has_module)
         seen = set(map(id, ignored))
@@ -152,28 +171,27 @@ class Snapshot:
             elif issubclass(type(x), (*CONTAINERS, tuple)):
                 queue += self._watch(path, x)
             elif len(path) == 1 or _holds_state(type(x)) or is_users(type(x).__module__):
-                queue += (item for item in self._watch(path, attributes_of(x)) if item[0][-1] not in _UNWATCHED)
+                queue += self._watch(path, attributes_of(x))
+        self._containers = _Containers(self._found)
         self._tensors = _Tensors(tensors)
 
     def _watch(self, path: Path, x: Any) -> list[tuple[Path, Any]]:
         """Watches a container, and returns its contents."""
         if isinstance(x, CONTAINERS):
-            self._containers.append(_Container(path, x))
+            self._found.append(_Container(path, x))
         if len(x) > LONGEST:
             return []
-        return [((*path, key), value) for key, value in (x.items() if isinstance(x, dict) else enumerate(x))]
-
-    def _touched(self) -> list[_Container]:
-        return [c for c in self._containers if not c.is_untouched()]
+        items = x.items() if isinstance(x, dict) else enumerate(x)
+        return [((*path, key), value) for key, value in items if key not in _UNWATCHED and type(value) not in _PLAIN]
 
     def take_appended(self, new_lists: bool) -> Appended:
         """Removes the items that were appended to lists, and returns them. `new_lists` includes a defaultdict's."""
-        return [taken for c in self._touched() for taken in c.take_appended(new_lists)]
+        return [taken for c in self._containers.resized() for taken in c.take_appended(new_lists)]
 
     def changes(self) -> list[Path]:
         """Returns the places that have other values. Those with a new, but equal value get the watched one back."""
         paths = self._tensors.changes()
-        for container in self._touched():
+        for container in self._containers.touched():
             changed = container.changes()
             if not changed:
                 container.restore()
@@ -182,7 +200,7 @@ class Snapshot:
 
     def restore(self) -> None:
         """Undoes all changes."""
-        for container in self._touched():
+        for container in self._containers.touched():
             container.restore()
         self._tensors.restore()
 
@@ -198,7 +216,7 @@ def append(roots: dict[str, Any], appended: Appended) -> None:
         for key in path:
             if isinstance(target, (type, types.ModuleType, types.FunctionType)):  # No snapshot leads through these.
                 raise KeyError(name_of(path))
-            target = (target if isinstance(target, (*CONTAINERS, tuple)) else attributes_of(target))[key]
+            target = (target if isinstance(target, (dict, Sequence)) else attributes_of(target))[key]
         list.extend(target, items)
 
 

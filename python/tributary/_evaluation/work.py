@@ -12,7 +12,7 @@ from torch.nn.parameter import UninitializedBuffer, UninitializedParameter
 from .._checks.checksums import checksum_of, checksum_of_whole
 from ..seeds import generators, seed_all, seed_of
 from . import reader, results
-from .draws import OwnGenerators, global_states
+from .draws import OwnGenerators, States, global_states
 from .effects import Appended, Snapshot, append, forward_hook_of_script, name_of
 from .undivided import Undivided
 
@@ -115,7 +115,7 @@ class Work:
         data = self._read(plan) if batch else self._first
         self._first = None
         seed_all(seed_of("evaluation", self._seed, batch), self._generators)
-        seeded = global_states(self._generators)
+        seeded = States(()) if self._evaluation.asked else global_states(self._generators)
         result = self._evaluation.function(batch, data)
         self._check_draws(seeded.have_changed(), self._of_model.have_changed())
         return result, self._take_effects(batch)

@@ -62,7 +62,7 @@ class Evaluations:
         if options.get("staleness") or not self._divides(trainer):  # With staleness, the leader has other weights.
             return False
         # The script's own `evaluate` may write files, and does not expect to be left half-way.
-        stock = next(cls for cls in type(trainer).__mro__ if cls.__module__.startswith("transformers."))
+        stock: Any = next(cls for cls in type(trainer).__mro__ if cls.__module__.startswith("transformers."))
         with replacing(self, _helps=True), replacing(trainer, _memory_tracker=TrainerMemoryTracker(True)):
             for name in list(trainer.eval_dataset) if isinstance(trainer.eval_dataset, dict) else [None]:
                 try:
