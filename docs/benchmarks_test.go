@@ -21,7 +21,7 @@ func TestBenchmarkTables(t *testing.T) {
 	for page, parts := range map[string]map[string]string{
 		"../README.md": {"headline": m.headline()},
 		"benchmarks.md": {
-			"system": m.system(), "steps": m.steps(), "machines": m.machines(), "links": m.links(),
+			"system": m.system(), "steps": m.steps(), "run": m.wholeRun(), "machines": m.machines(), "links": m.links(),
 			"losses": m.losses(), "notices": m.notices(), "returns": m.returns(), "memory": m.memory(),
 		},
 	} {
@@ -106,6 +106,22 @@ func (m *measurements) steps() string {
 		}
 	}
 	return t.String()
+}
+
+func (m *measurements) wholeRun() string {
+	const row = "whole-run"
+	t := newTable(1, "script", "runs", "run, s", "DDP, s", "speed, DDP = 1", "start, s", "DDP, s", "end, s", "DDP, s")
+	for _, form := range [][2]string{{"trainer", "`Trainer`"}, {"lightning", "Lightning"}, {"loop", "own loop"}} {
+		ours := func(part string) sample { return m.values(row, form[0]+":ours "+part) }
+		ddp := func(part string) sample { return m.values(row, form[0]+":ddp "+part) }
+		run := ours("run")
+		t.add(form[1], len(run), run, ddp("run"), ddp("run").over(run), ours("start"), ddp("start"), ours("end"), ddp("end"))
+	}
+	setting := func(name string) float64 { return m.setting(row, name) }
+	return fmt.Sprintf("%g processes train %g epochs of %g steps. After each epoch they validate on %g and %g batches, and save. The test has\n"+
+		"%g batches. A batch sleeps for %g s in training and %g s in evaluation.\n\n%s",
+		setting("processes"), setting("epochs"), setting("steps"), setting("large"), setting("small"),
+		setting("test"), setting("training"), setting("evaluation"), t)
 }
 
 func (m *measurements) machines() string {

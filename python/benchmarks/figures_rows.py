@@ -72,6 +72,12 @@ def memory(millions: int, seconds: int) -> Row:
     return Row(f"memory:{millions}M", command, measures, turns=2, seconds=seconds)
 
 
+def whole_run(seconds: int) -> Row:
+    variants = [f"{form}:{side}" for form in ("trainer", "lightning", "loop") for side in ("ddp", "ours")]
+    measures = named(variants, "start", "run", "end")
+    return Row("whole-run", "python python/benchmarks/bench_whole_run.py", measures, 2, seconds, "--steps 1")
+
+
 ROWS = [
     losses("default", "one-replica", "bundle", "torchrun-30s"),
     notices(seconds=400),
@@ -84,6 +90,7 @@ ROWS = [
     links("f32", "ddp", seconds=320, turns=1),
     links("topk", "ddp-powersgd", seconds=120),
     links("diloco", "local-sgd", seconds=105),
+    whole_run(seconds=240),
     steps(1, 1, seconds=20),
     steps(25, 2, seconds=40),
     memory(124, seconds=70),

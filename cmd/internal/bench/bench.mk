@@ -80,6 +80,10 @@ bench-external: TURNS = 3
 bench-external: build ## time and traffic of rule="external" on slow links, beside the servers' AdamW and DDP; needs root and make python-current
 	TRIBUTARY_PS=$(CURDIR)/bin/ps TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_external.py --turns $(TURNS)
 
+.PHONY: bench-whole-run
+bench-whole-run: build ## training, validation and a test beside DDP; needs make python-current; ROWS="trainer lightning loop"
+	$(CURRENT_PYTHON) python/benchmarks/bench_whole_run.py $(ROWS)
+
 bench-start: build ## time to the first step: tributary run against torchrun with DDP; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
