@@ -87,8 +87,8 @@ def moving_batches(make, every, epochs=1, options=None, stored=dict):
 
 
 def seeded(batches):
-    """Returns all batches, and seeds the generators before each, as a job does."""
-    return [batch for _, batch in zip(map(seed_all, itertools.count()), batches)]
+    """Returns the batches, and seeds the generators before each, as a job does. A faulty stream may never end."""
+    return [batch for _, batch in zip(map(seed_all, range(1000)), batches)]
 
 
 def without_duplicates():
@@ -206,7 +206,7 @@ class Streams(unittest.TestCase):
 
         def tokenize(x):
             with reads.open("a") as file:
-                print(x["n"], file=file)
+                print(x["n"], os.getpid(), file=file)
             return {"input_ids": (torch.arange(5) * 3 + x["n"]) % 32}
 
         class Crash(transformers.TrainerCallback):
@@ -214,11 +214,15 @@ class Streams(unittest.TestCase):
                 if state.global_step == 4:
                     raise MemoryError
 
-        def train(job, workers, callbacks=None):
+        class OwnLoader(Trainer):
+            def get_train_dataloader(self):
+                return torch.utils.data.DataLoader(self.train_dataset, llama.BATCH, collate_fn=llama.collate, num_workers=1)
+
+        def train(job, workers, callbacks=None, cls=Trainer):
             reads.write_text("")
             data = datasets.Dataset.from_dict({"n": range(100)}).to_iterable_dataset(4).map(tokenize)
             args = llama.arguments(self.dir / job, max_steps=6, save_strategy="no", dataloader_num_workers=workers)
-            trainer = Trainer(llama.llama(), args, llama.collate, data, callbacks=callbacks, job=job, ranks=2, job_options={"nats": cluster.nats})
+            trainer = cls(llama.llama(), args, llama.collate, data, callbacks=callbacks, job=job, ranks=2, job_options={"nats": cluster.nats})
             trainer.train()
             return [p.tolist() for p in trainer.model.parameters()]
 
@@ -226,4 +230,7 @@ class Streams(unittest.TestCase):
         with self.assertRaises(MemoryError):
             train("crashed", workers=0, callbacks=[Crash()])
         self.assertEqual(train("crashed", workers=1), calm)
-        self.assertEqual(min(map(int, reads.read_text().split())), (4 * llama.ACCUMULATED - 1) * 2 * llama.BATCH)
+        self.assertEqual(min(map(int, reads.read_text().split()[::2])), (4 * llama.ACCUMULATED - 1) * 2 * llama.BATCH)
+        self.assertNotIn(str(os.getpid()), reads.read_text().split()[1::2])
+        self.assertEqual(train("own", workers=0, cls=OwnLoader), calm)
+        self.assertNotIn(str(os.getpid()), reads.read_text().split()[1::2])

@@ -17,7 +17,7 @@ class Method(NamedTuple):
     module: str
     owner: str
     name: str
-    count: str  # the owner's attribute with the number of processes
+    processes: str  # the owner's attribute with the number of processes
     local: bool = False  # whether each machine has a first process, unless an argument `local` says so
 
 
@@ -48,7 +48,7 @@ def _extend(method: Method, module: types.ModuleType) -> None:
     def goes_first(self: Any, *args: Any, **kwargs: Any) -> Iterator[None]:
         # The framework's barriers stay outside of the lock. After `lead`, those of Accelerate let the leader go first.
         with own(self, *args, **kwargs), contextlib.ExitStack() as stack:
-            if getattr(self, method.count, 1) == 1 and not _in_process_group():
+            if getattr(self, method.processes, 1) == 1 and not _in_process_group():
                 call = inspect.signature(own).bind(self, *args, **kwargs)
                 what = f"{call.arguments.get('desc', 'its work')} in {method.name}()"
                 call.apply_defaults()
