@@ -33,7 +33,7 @@ const released = "../testdata/released"
 
 // alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
 // tests train their jobs to the end.
-var alwaysResumed = []string{"84be7ef.tar.gz", "745b15da.tar.gz"}
+var alwaysResumed = []string{"84be7ef.tar.gz", "771b73d2.tar.gz"}
 
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.

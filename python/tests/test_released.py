@@ -13,7 +13,7 @@ from listed import Machines
 from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
-LATEST = "745b15da.tar.gz"
+LATEST = "771b73d2.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
@@ -58,6 +58,7 @@ class OwnCode(Launch):
         self.assertTrue(archives)
         shutil.copy(RELEASED / "jobs/own.py", self.dir)
         shutil.copy(RELEASED / "jobs/optimizer.py", self.dir)
+        shutil.copy(RELEASED / "jobs/narrow.py", self.dir)
         for archive in archives:
             home = self.dir / archive.name
             home.mkdir()
@@ -78,7 +79,13 @@ class OwnCode(Launch):
             self.assert_resumed(self.run_to_end("-n", "2", "--dir", folder, "own.py", "nodes"), 21, result)
 
     def test_an_optimizer_in_the_workers_resumes(self):
-        for folder, result in self.stores("optimizer"):
-            output = self.run_to_end("-n", "2", "--dir", folder, "optimizer.py")
+        self.assert_script_resumes("optimizer")
+
+    def test_bfloat16_in_bundles_resumes(self):
+        self.assert_script_resumes("narrow")
+
+    def assert_script_resumes(self, name):
+        for folder, result in self.stores(name):
+            output = self.run_to_end("-n", "2", "--dir", folder, f"{name}.py")
             self.assertEqual(min(map(int, re.findall(r"pulled (\d+)", output))), 13, output)
             self.assertEqual(set(re.findall(r"result (\w+)$", output, re.M)), {result}, output)

@@ -177,20 +177,22 @@ own() {
 	grep "stopped at round 20" nodes.log
 }
 
-# An optimizer that runs in the workers, which SIGTERM stops at step 13.
-optimizer() {
+# A run of the script NAME.py, which SIGTERM stops at step 13.
+script() { # NAME FLAGS...
+	name=$1
+	shift
 	python=${PYTHON:-python3}
-	ps run --python "$python" --ranks 2 --dir whole/optimizer optimizer.py | grep '] result ' >final/optimizer.txt
-	PAUSE_AT=13 ps run --python "$python" --ranks 2 --dir store/optimizer optimizer.py >optimizer.log 2>&1 &
+	ps run --python "$python" "$@" --dir "whole/$name" "$name.py" | grep '] result ' >"final/$name.txt"
+	PAUSE_AT=13 ps run --python "$python" "$@" --dir "store/$name" "$name.py" >"$name.log" 2>&1 &
 	launchers=$!
-	until grep -q "pulled 13" optimizer.log; do
-		kill -0 $launchers || { cat optimizer.log && exit 1; }
+	until grep -q "pulled 13" "$name.log"; do
+		kill -0 $launchers || { cat "$name.log" && exit 1; }
 		sleep 0.1
 	done
 	kill -TERM $launchers
 	wait
 	launchers=
-	grep "stopped at step 13" optimizer.log
+	grep "stopped at step 13" "$name.log"
 }
 
 export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
@@ -199,7 +201,8 @@ if ps fields checkpoint.after >/dev/null 2>&1; then
 	machines
 fi
 if grep -qs run_nodes "$checkout/python/tributary/__init__.py"; then own; fi
-if [ -f "$checkout/optim/external.go" ]; then optimizer; fi
+if [ -f "$checkout/optim/external.go" ]; then script optimizer --ranks 2; fi
+if ps fields bundle_parts >/dev/null 2>&1; then script narrow --ranks 8 --bundle 4; fi
 
 find store -name '*.png' -exec rm {} +
 tar czf "$here/$(basename "$checkout").tar.gz" store final
