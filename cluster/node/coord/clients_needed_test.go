@@ -110,3 +110,15 @@ func TestLogNamesAPartialSumOnce(t *testing.T) {
 		t.Errorf("logged %v, and recorded %+v", logged, r)
 	}
 }
+
+func TestStatusNamesTheSettingThatKeepsAQuorumWaiting(t *testing.T) {
+	for quorum, helps := range map[int]bool{2: true, 3: false} {
+		o := threeSites(t, quorum, 0)
+		o.staged(0, 0, 0, 1)
+		o.outlast("a", "b")
+		o.wantWait("not connected: c")
+		if hint := o.c.Status(o.now).WaitingFor.Hint; strings.Contains(hint, "min_available_nodes=2") != helps {
+			t.Errorf("with a quorum of %d, the hint is %q", quorum, hint)
+		}
+	}
+}

@@ -71,7 +71,7 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 		w.Hint = "Registered, but not connected: " + watch.List(w.Names) + ". "
 	}
 	tooFewRegistered := x.cfg.Registration.MinAvailable > len(x.numbers)
-	if n := x.available(); tooFewRegistered && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
+	if n := x.available(); (tooFewRegistered || n >= x.cfg.Patience.Quorum) && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
 		w.Hint += fmt.Sprintf("To go on with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
 	}
 	if x.cfg.Own {

@@ -322,3 +322,22 @@ func TestRoundWaitsForLoadingShards(t *testing.T) {
 		t.Errorf("decided %+v, want the second round to open", d)
 	}
 }
+
+// A shard that waits for its disk takes no updates, so the clients are not to blame for a missed deadline.
+func TestRoundDoesNotFailWhileAShardWaitsForItsDisk(t *testing.T) {
+	o := rounds(t, round.StragglerPolicy{Quorum: 2, Deadline: 4 * timeout})
+	wait := func(disk string) {
+		o.beat("a", "b")
+		o.fromShard(0, wire.Header{Kind: wire.Report}, nil)
+		o.fromShard(1, wire.Header{Kind: wire.Report, Text: disk}, nil)
+		o.tick(timeout / 4)
+	}
+	for range 100 {
+		wait("to write the checkpoint before the next one")
+	}
+	o.opened(0, 0)
+	o.status("the disk of shard 1")
+	wait("")
+	o.staged(0, 0, 0, 1, 2, 3)
+	o.opened(1, 0)
+}
