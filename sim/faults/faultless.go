@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/roster"
+	"tributary/comm/wire"
 	"tributary/replica"
 	"tributary/round"
 	"tributary/shard"
@@ -52,7 +53,9 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 	var watch func()
 	watch = func() {
 		made := w.stepsMade()
-		if made == w.plan.Steps {
+		led := &w.auth.led
+		budgetSpent := p.isPrivate() && led.Stopped && !led.Moving && made == led.StopAt // Rounds that a resume has undone stay charged.
+		if made == w.plan.Steps || budgetSpent {
 			complete = true // The check covers the steps, not the final checkpoint.
 			return
 		}
@@ -112,6 +115,24 @@ func (w *world) stopClocks() {
 	for _, n := range w.workers {
 		for _, x := range n.procs {
 			stop(&x.proc)
+		}
+	}
+}
+
+// excuseEarlyPull allows the one retry that a job without faults may need. After a resume, a pull can reach the replica r
+// before the decision that begins its timeline, and is refused. If clocks stand still, only that worker's clock jumps
+// ahead, once the decision has arrived.
+func (w *world) excuseEarlyPull(r *driven, m *wire.Message) {
+	const overdue = 500 * time.Millisecond // This exceeds a retry's delay, and is below all timeouts.
+	if m.Kind != wire.Pull || m.Timeline < 2 || r.Role() == replica.Backup || m.Timeline <= r.Shard().Ledger().Timeline {
+		return
+	}
+	for _, n := range w.workers {
+		for _, x := range n.procs {
+			if n.name == m.Worker && x.rate == 0 {
+				later := x.skew + overdue
+				w.after(2*w.plan.Faults.ShardsLag, func() { x.skew = max(x.skew, later) })
+			}
 		}
 	}
 }
