@@ -122,7 +122,7 @@ func TestBrokerJudges(t *testing.T) {
 	if err := node.Data.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	who, err := asWorker.credentials()
+	who, err := asWorker.login().Direct()
 	if err != nil {
 		t.Fatal(err)
 	}

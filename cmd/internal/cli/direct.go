@@ -1,43 +1,15 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net/url"
 	"strings"
 
 	"tributary/comm"
 	"tributary/comm/direct"
+	"tributary/internal/login"
 )
-
-// credentials returns the credentials for the broker. Direct connections to a server use the same credentials.
-func (b Broker) credentials() (direct.Credentials, error) {
-	c := direct.Credentials{Token: string(b.Token)}
-	first, _, _ := strings.Cut(b.NATS, ",")
-	if u, err := url.Parse(first); err == nil && u.User != nil {
-		if password, ok := u.User.Password(); ok {
-			c.User, c.Password = u.User.Username(), password
-		} else {
-			c.Token = u.User.Username()
-		}
-	}
-	if name := cmp.Or(b.Creds, b.NKey); name != "" {
-		file, err := ReadSettings(name)
-		if creds := b.CredsFile(); creds != nil {
-			file = creds.Format() // This removes stray line breaks, which a file sent by email may have.
-		}
-		if err == nil {
-			c.Key, err = direct.ReadKey(file)
-		}
-		if err != nil {
-			return c, fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	return c, nil
-}
 
 // Direct holds the flags that select the transport between workers and parameter servers. Workers and servers both
 // accept them, so that one environment variable can configure all processes.
@@ -64,8 +36,8 @@ func (d Direct) Connect(ctx context.Context, b Broker, name string, log *slog.Lo
 }
 
 func (d Direct) client(l *Link, b Broker, name string) (direct.Client, error) {
-	who, err := b.credentials()
-	return direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: l.secure(), TrustedNetwork: d.TrustedNetwork}, err
+	who, err := b.login().Direct()
+	return direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: login.UsesTLS(l.Control), TrustedNetwork: d.TrustedNetwork}, err
 }
 
 // Dialer returns the function with which a server connects to another server without going through the broker. If that
@@ -94,12 +66,6 @@ func allowed(publish bool, subject string) error {
 	return comm.WorkerMay(publish, subject)
 }
 
-// secure reports whether the connection to the broker uses TLS, in which case direct endpoints use it too.
-func (l *Link) secure() bool {
-	_, err := l.NATS().TLSConnectionState()
-	return err == nil
-}
-
 // Listen opens an endpoint at addr through which workers reach this server without the broker, and makes l.Data use
 // that endpoint too. It returns the address to which workers connect.
 func (l *Link) Listen(addr string, b Broker, t Trust, log *slog.Logger) (e *direct.Endpoint, address string, err error) {
@@ -108,10 +74,10 @@ func (l *Link) Listen(addr string, b Broker, t Trust, log *slog.Logger) (e *dire
 		host = ip.String()
 	}
 	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log, TrustedNetwork: t.TrustedNetwork}
-	if o.Credentials, err = b.credentials(); err != nil {
+	if o.Credentials, err = b.login().Direct(); err != nil {
 		return nil, "", err
 	}
-	if l.secure() {
+	if login.UsesTLS(l.Control) {
 		if o.Certificate, err = direct.NewCertificate(host); err != nil {
 			return nil, "", err
 		}

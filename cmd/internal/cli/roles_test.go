@@ -157,7 +157,7 @@ func TestRolesAgainstSubjects(t *testing.T) {
 
 	// This endpoint has no TLS, so that the test can speak the protocol itself.
 	e := must[*direct.Endpoint](t)(direct.Listen("127.0.0.1:0", comm.NewMemory(), direct.EndpointOptions{Allow: allowed,
-		Credentials: must[direct.Credentials](t)(asServer.credentials())}))
+		Credentials: must[direct.Credentials](t)(asServer.login().Direct())}))
 	go e.Run(t.Context())
 	for _, server := range []bool{false, true} {
 		who := direct.Client{Name: "site", Job: "own", Worker: "site"}
