@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ type fileSite struct {
 // OpenFile returns a function for [SiteOptions.Open] that trains the job's built-in model on the file at path. The job's
 // schema defines the columns. Cells and rows that cannot be used as they stand are reported to log.
 func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Site, error) {
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return func(rec *job.Record, p *plan.Worker) (Site, error) {
 		if rec.Data == nil {
 			return nil, errors.New("its clients run their own code: start the program that calls tributary.run_client")

@@ -152,6 +152,9 @@ func NewNode(o Options) (*Node, error) {
 
 // Run locks the node's folder, acquires its lease, and then runs this node's share of every job until ctx is done.
 func (n *Node) Run(ctx context.Context) error {
+	if n.opts.Data == nil || n.opts.Control == nil || n.opts.Auth == nil {
+		return fmt.Errorf("node %s has no connections or no store: set Data, Control and Auth in its Options", n.opts.Name)
+	}
 	unlock, err := checkpoint.Lock(n.opts.Dir)
 	if err != nil {
 		return fmt.Errorf("node %s: %w", n.opts.Name, err)

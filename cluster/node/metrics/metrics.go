@@ -3,6 +3,7 @@
 package metrics
 
 import (
+	"cmp"
 	"encoding/json"
 	"log/slog"
 	"math"
@@ -80,6 +81,7 @@ const (
 
 // New returns a recorder for a job whose files are in dir. It writes nothing until [Recorder.Open] is called.
 func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
 		ranks: p.Ranks, stride: max(1, p.Stride), federated: p.Federated, draws: p.Clients > 0, known: slices.Clone(p.Measures), newest: map[string]float64{}}
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
