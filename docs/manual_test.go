@@ -110,3 +110,19 @@ func TestQuotedScripts(t *testing.T) {
 		}
 	}
 }
+
+// The page on Go workers shows the code of the example that TestGoSitesAndNodes runs.
+func TestQuotedGoExample(t *testing.T) {
+	_, page, _ := strings.Cut(read(t, "go-api.md"), "## Connecting")
+	page, _, _ = strings.Cut(page, "## Embedding tables")
+	example := strings.ReplaceAll(read(t, "../examples/cluster/main.go"), "\t", "")
+	blocks := codeBlocks(strings.ReplaceAll(page, "\t", ""), "go")
+	if len(blocks) == 0 {
+		t.Fatal("go-api.md has no code for a cluster")
+	}
+	for _, block := range blocks {
+		if !strings.Contains(example, block) {
+			t.Errorf("examples/cluster/main.go lacks this code of go-api.md:\n%s", block)
+		}
+	}
+}
