@@ -32,6 +32,8 @@ type archive struct {
 	lose     func(h *wire.Header) bool
 	spoil    func(h *wire.Header, payload []byte)
 	pulls    int
+
+	noBeacons bool
 }
 
 func newArchive(t *testing.T, async bool) *archive {
@@ -94,6 +96,9 @@ func (a *archive) Publish(subject string, h *wire.Header, _ []byte) error {
 			d := a.decided[n-1]
 			a.say(mine, wire.Header{Kind: wire.News, Job: name, Seq: n}, d.Encode())
 		}
+		if a.noBeacons {
+			return nil
+		}
 		a.say(comm.DecisionsSubject(name), wire.Header{Kind: wire.News, Job: name, Seq: uint64(len(a.decided))}, nil)
 	case wire.Pull:
 		a.pulls++
@@ -151,6 +156,13 @@ func TestFetch(t *testing.T) {
 			t.Errorf("%d pulls for 40 chunks", a.pulls)
 		}
 	}
+}
+
+func TestFetchOfAFinishedJobNeedsNoBeacon(t *testing.T) {
+	a := newArchive(t, false).finish()
+	a.noBeacons = true
+	s, err := fetch(t, a)
+	whole(t, s, err)
 }
 
 // The answers to many probes about a lost chunk cause one more pull.
