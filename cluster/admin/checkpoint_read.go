@@ -136,6 +136,9 @@ func (r *readAhead) start(ctx context.Context, failing time.Duration) {
 			patience = min(patience, failing)
 		}
 		call := pieces.Call{Peer: f.servers[0], Bytes: read.bytes, Patience: max(patience, flow.ShortPatience)}
+		if len(f.servers) > 1 && failing < r.c.Wait { // Only the last copy to be tried gets the time of the slowest link.
+			call.Longest = r.c.Wait - failing
+		}
 		q := r.c.request
 		q.Shard, q.Seal = read.file, f.seal
 		q.Sections, q.Rows, q.At = read.entries, read.rows, read.at

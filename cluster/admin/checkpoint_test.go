@@ -65,6 +65,15 @@ func TestCopyOverSlowLink(t *testing.T) {
 }
 
 func TestReadContinuesFromAnotherCopy(t *testing.T) {
+	readBesideAFrozenServer(t, 3, 3*time.Second)
+}
+
+// Before its first piece, a frozen server looks like one behind a slow link.
+func TestReadTriesAnotherCopyWithinItsWait(t *testing.T) {
+	readBesideAFrozenServer(t, 1, time.Minute+3*time.Second)
+}
+
+func readBesideAFrozenServer(t *testing.T, roundTrips int, within time.Duration) {
 	bubble.Test(t, func(t *testing.T) {
 		file := make([]byte, 12*checkpoint.PieceLen)
 		for i := range 12 {
@@ -73,7 +82,7 @@ func TestReadContinuesFromAnotherCopy(t *testing.T) {
 		began := time.Now()
 		ask := func(ctx context.Context, server, _ string, req []byte, out any) error {
 			takes := 100 * time.Millisecond
-			if server == "frozen" && time.Since(began) >= 3*takes {
+			if server == "frozen" && time.Since(began) >= time.Duration(roundTrips)*takes {
 				takes = time.Hour
 			}
 			if !Sleep(ctx, takes) {
@@ -89,7 +98,7 @@ func TestReadContinuesFromAnotherCopy(t *testing.T) {
 		reader := Checkpoint{Ask: ask, Wait: time.Minute, Progress: func(string) {},
 			Files: []CheckpointFile{{Size: int64(len(file)), servers: []string{"frozen", "well"}}}}
 		var got bytes.Buffer
-		if err := reader.Copy(t.Context(), 0, &got); err != nil || !bytes.Equal(got.Bytes(), file) || time.Since(began) > 3*time.Second {
+		if err := reader.Copy(t.Context(), 0, &got); err != nil || !bytes.Equal(got.Bytes(), file) || time.Since(began) > within {
 			t.Errorf("%d bytes arrive in %v: %v", got.Len(), time.Since(began), err)
 		}
 	})

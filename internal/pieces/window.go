@@ -27,6 +27,7 @@ type Call struct {
 	Peer     string        // It answers calls and probes in the order in which they were sent.
 	Bytes    int           // the expected length of the piece; 0 if there is none
 	Patience time.Duration // the shortest silence after which the call is given up
+	Longest  time.Duration // unless it is 0, the longest silence that a slow link can explain
 
 	number  uint64 // counts the attempts of all calls
 	greets  bool
@@ -140,7 +141,11 @@ func (w *AdaptiveWindow) Tick(c *Call, signs Signs) (probe *Probe, silent bool) 
 		return nil, false
 	}
 	w.silence.tick(signs)
-	if w.silence.length >= max(c.Patience, w.crossingTime(c, signs)) {
+	crossing := w.crossingTime(c, signs)
+	if c.Longest > 0 {
+		crossing = min(crossing, c.Longest)
+	}
+	if w.silence.length >= max(c.Patience, crossing) {
 		return nil, true
 	}
 	c.waited += TickEvery
