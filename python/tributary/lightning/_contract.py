@@ -52,6 +52,7 @@ EVALUATION = Contract(
             "_combined_loader",
             "_evaluation_step",
             "_is_sequential",
+            "_results",
             "max_batches",
             "num_dataloaders",
             "reset",

@@ -1,5 +1,6 @@
 """Divides the calls of `validation_step` and `test_step`, and lets Lightning's loop repeat their effects in order."""
 
+import contextlib
 import functools
 import importlib
 import inspect
@@ -68,6 +69,7 @@ class DividedLoop:
     def _batches(self, index: int, loader: Any) -> Iterator:
         module = self._trainer.lightning_module
         self._metrics = Metrics(module)
+        self._devices: dict[str, torch.device] = {}  # where Lightning has moved each logged value
         evaluation = Evaluation(
             functools.partial(self._record, index),
             loader,
@@ -121,7 +123,7 @@ class DividedLoop:
                 own(None, *args)
 
     def _replay(self, events: _Events) -> None:
-        with self._trainer.precision_plugin.forward_context():
+        with self._trainer.precision_plugin.forward_context(), self._without_repeated_moves():
             for kind, name, *fields in events:
                 if kind != "log":
                     self._metrics.replay(kind, name, *fields)
@@ -129,3 +131,20 @@ class DividedLoop:
                 metric, value, args, options = fields
                 value = self._metrics.by_name[metric] if metric else value
                 self._trainer.lightning_module.log(name, value, *args, **options)
+
+    @contextlib.contextmanager
+    def _without_repeated_moves(self) -> Iterator[None]:
+        """Skips moving a logged value to the device that it is on, which takes most of the time of `self.log`.
+
+        Every process logs every batch, so that time is not divided.
+        """
+        with contextlib.ExitStack() as stack:
+            for key, logged in self._loop._results.items():
+                stack.enter_context(replacing(logged, to=functools.partial(self._move, key, logged)))
+            yield
+
+    def _move(self, key: str, logged: Any, device: torch.device) -> Any:
+        if self._devices.get(key) == device:
+            return logged
+        self._devices[key] = device
+        return type(logged).to(logged, device)
