@@ -16,13 +16,14 @@ from .._loop.rates import EpochClock
 from .overrides import momentum_key, read, write
 
 
-def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
+def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> list[Any]:
     """Returns the torch schedulers of some parameter groups, without those inside of others.
 
     With `metric` it returns those that
     follow a metric instead.
 
-    An optimizer does not know its schedulers, so this searches the objects of the process.
+    An optimizer does not know its schedulers, so this searches the objects of the process. If it finds only the
+    scheduler `in_use`, it saves a garbage collection, which takes long once a framework is imported.
     """
     if not metric and not any("initial_lr" in g for g in groups):  # every other scheduler adds this key
         return []
@@ -30,13 +31,22 @@ def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
         lr_scheduler.ReduceLROnPlateau if metric else getattr(lr_scheduler, "LRScheduler", lr_scheduler._LRScheduler)
     )
     ours = {id(g) for g in groups}
-    if metric and not any(issubclass(type(s), base) for s in gc.get_objects()):  # saves the collection
-        return []
-    gc.collect()  # a scheduler that was replaced must not be found
-    every = [s for s in gc.get_objects() if issubclass(type(s), base)]
-    found = [s for s in every if any(id(g) in ours for g in getattr(getattr(s, "optimizer", None), "param_groups", ()))]
+
+    def search() -> list[Any]:
+        every = [s for s in gc.get_objects() if issubclass(type(s), base)]
+        return [s for s in every if any(id(g) in ours for g in _groups_of(s))]
+
+    found = search()
+    if set(map(id, found)) - set(map(id, _parts(in_use))):
+        found.clear()
+        gc.collect()  # a scheduler that was replaced must not be found
+        found = search()
     inner = {id(part) for s in found for part in _parts(s)[1:]}
     return [s for s in found if id(s) not in inner and needs_metric(s) == metric]
+
+
+def _groups_of(scheduler: Any) -> Sequence[dict]:
+    return getattr(getattr(scheduler, "optimizer", None), "param_groups", ())
 
 
 def needs_metric(scheduler: Any) -> bool:
