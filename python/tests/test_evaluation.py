@@ -27,7 +27,7 @@ from cluster import HANG_SECONDS, Cluster, long, progress_in_log, until
 from evaluating import BATCHES, Network, append, arguments, digest, examples, lines, loader, meet, metrics_in
 from test_creds import SecureCluster
 from tributary._checks.training import evaluation_waits
-from tributary._evaluation import board, caller, results, sharing
+from tributary._evaluation import board, caller, effects, reach, results, sharing
 
 needs_transformers = unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
 needs_lightning = unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")
@@ -159,15 +159,17 @@ class OwnLoop(SameBits, Forked):
     def share_logits(self, rows):
         def script(index, **options):
             def logits(i):
-                computed.append(i)
+                append(f"computed-{index}", i)
+                collected.append(i)
                 if i:
                     meet("logits", 2)
                 return torch.full((rows, 1000), float(i))
 
-            computed = []
+            collected = []
             got = finished(Network(), **options).map(logits, range(50))
             self.assertEqual([(x.shape, x.min(), x.max()) for x in got], [((rows, 1000), i, i) for i in range(50)])
-            self.assertLess(len(computed), 50)
+            self.assertLess(len(lines(f"computed-{index}")), 50)
+            self.assertEqual(collected, list(range(50)))
 
         self.fork(2, script)
 
@@ -267,6 +269,29 @@ class Changing(Network):
         return super().forward(x if self.training else x + (self.effect(self, int(number[0]) % 1000) or 0), labels, number)
 
 
+ROWS, COUNT = [], 0
+
+
+def count_rows(labels):
+    global COUNT
+    COUNT += len(labels)
+
+
+class Counting(Network):
+    def forward(self, x, labels, number):
+        count_rows(labels)
+        return super().forward(x, labels, number)
+
+
+class Accumulator:
+    def __init__(self):
+        self.rows = []
+
+    def update(self, logits, labels):
+        self.rows += labels.tolist()
+        return logits
+
+
 @needs_transformers
 class Trainer(SameBits, Forked):
     script = "with_trainer"
@@ -331,6 +356,47 @@ class Trainer(SameBits, Forked):
             self.assertIn("changes model.count, and a divided one keeps only", logs.output[0])
 
         self.fork(1, script)
+
+    def test_callbacks_collect_every_row(self):
+        def script(_, job, **options):
+            def loss(outputs, labels, **_):
+                enclosed.extend(labels.tolist())
+                return outputs["logits"].sum()
+
+            def collate(rows):
+                ROWS.extend(int(row["labels"]) for row in rows)
+                return torch.utils.data.default_collate(rows)
+
+            class Unlabelled(Network):  # With compute_loss_func, the model gets no labels.
+                def forward(self, x, number, labels=None):
+                    return super().forward(x, number % 2, number)
+
+            def predict(model, asked=None, **callbacks):
+                data = examples(next(seeds))
+                with effects.replacing(trainer, model=model, divide_evaluation=asked, **callbacks):
+                    return trainer.predict(data).label_ids.tolist()
+
+            trainer = tributary.hf.Trainer(Network(), arguments(eval_strategy="no", max_steps=1), train_dataset=examples(0),
+                                           job=job, ranks=2, job_options=options)
+            trainer.train()
+            accumulator, enclosed, seeds, waits = Accumulator(), [], itertools.count(1), trainer._evaluations._divider._waits
+            for name, rows, callback in (
+                ("Accumulator.rows", accumulator.rows, dict(preprocess_logits_for_metrics=accumulator.update)),
+                ("enclosed", enclosed, dict(compute_loss_func=loss)),
+                ("ROWS", ROWS, dict(data_collator=collate)),
+            ):
+                self.assertEqual(predict(Unlabelled(), **callback), rows)
+                self.assertIn(f"it changes {name}:", waits.advice)
+                rows.clear()
+                self.assertEqual(predict(Unlabelled(2), asked=True, **callback), rows)
+            self.assertEqual(len(predict(Counting())), COUNT)
+            predict(Network(2), preprocess_logits_for_metrics=lambda logits, _: logits[:, : len(ROWS)])
+            predict(Network(2), asked=True, preprocess_logits_for_metrics=lambda logits, labels: count_rows(labels) or logits)
+
+        folder = self.fork(2, script)
+        computed = collections.Counter((int(evaluation[0]), pid) for evaluation, pid, _ in lines(folder / "batches"))
+        self.assertEqual({seed for (seed, _), count in computed.items() if count >= BATCHES}, {1, 3, 5, 7})
+        self.assertIn("changes COUNT, and a divided one keeps only", (folder / "log").read_text())
 
     def test_own_steps_are_divided_on_request(self):
         import transformers
@@ -429,6 +495,44 @@ class Lightning(SameBits, Forked):
 
 
 class Parts(unittest.TestCase):
+    def test_a_snapshot_watches_what_code_reaches(self):
+        class Tally:
+            __slots__ = ("own",)
+            shared = 0
+
+            @staticmethod
+            def add():
+                Tally.shared += 1
+
+        def assign():
+            nonlocal total
+            total += 1
+
+        total, tally, large, table = 0, Tally(), np.zeros(10_000), [[] for _ in range(200)]
+        utilities = types.ModuleType("utilities_of_a_script")
+        utilities.rows = []
+        for name, function in (
+            ("total", torch.no_grad()(assign)),
+            ("COUNT", lambda: count_rows([1])),
+            ("rows", lambda _=0, rows=[]: rows.append(1)),
+            ("rows", lambda *, rows=[]: rows.append(1)),
+            ("rows", functools.partial(lambda rows: rows.append(1), rows=[])),
+            ("list", functools.partial([].append, 1)),
+            ("Tally.shared", lambda: tally.add()),
+            ("Tally.own", lambda: setattr(tally, "own", 1)),
+            ("large", lambda: large.fill(1)),
+            ("table.150", lambda: table[150].append(1)),
+            ("utilities_of_a_script.rows", lambda: utilities.rows.append(1)),
+        ):
+            roots = {"function": function}
+            snapshot = effects.Snapshot(roots)
+            function()
+            effects.append(roots, snapshot.take_appended(True), reach.Reach())
+            self.assertEqual(list(map(effects.name_of, snapshot.changes())), [name])
+            snapshot.restore()
+            self.assertEqual(snapshot.changes(), [], name)
+        self.assertEqual((total, COUNT, Tally.shared, hasattr(tally, "own"), large.any()), (0, 0, 0, False, False))
+
     def test_sketches_agree_within_rounding(self):
         x = torch.randn(64, 10, generator=torch.Generator().manual_seed(0)).softmax(1)
         for agrees, a, b in (

@@ -1,6 +1,7 @@
 """Names the evaluations of a process so that equal ones meet, and divides them."""
 
 import collections
+import functools
 import logging
 import os
 import re
@@ -79,7 +80,7 @@ class Divider:
     @torch.no_grad()
     def map(self, function: Callable, loader: Any, model: torch.nn.Module) -> list:
         """Implements `Optimizer.map`."""
-        results = self.divide(Evaluation(lambda _, batch: function(batch), loader, model))
+        results = self.divide(Evaluation(functools.partial(_apply, function), loader, model))
         return [function(batch) for batch in loader] if results is None else list(results)
 
     def divide(self, evaluation: Evaluation) -> Optional[Iterator]:
@@ -140,6 +141,10 @@ class Divider:
         if sharing.caller.has_rivals:
             return "other processes get another result for its first batch: give all the same options and data"
         return "no other process has made the same call: make it in all processes, outside of if opt.leads"
+
+
+def _apply(function: Callable, _: int, batch: Any) -> Any:
+    return function(batch)
 
 
 def _has_process_group() -> bool:

@@ -1,8 +1,7 @@
-"""Observes what an evaluation does to a model or a trainer, so that it can be undone, or done in another process."""
+"""Observes what an evaluation does to the script's objects, so that it can be undone, or done in another process."""
 
 import collections
 import contextlib
-import functools
 import itertools
 import operator
 import types
@@ -12,10 +11,16 @@ import numpy as np
 import torch
 
 from .._base.inspection import attributes_of
-from .._base.script_files import UserCode, is_library
+from .._base.script_files import is_library
+from .reach import CALLABLES, Reach, Variable, value_of
 
 LONGEST = 1000  # Of a longer container, only the length is watched.
 COPIED = 16 << 20  # bytes of the smallest arrays and tensors; of the other tensors, only the version is watched
+# Code often names data, which would take long to compare after each batch.
+DATA_ITEMS = 100  # A container with more items counts as data,
+DATA_NUMBERS = 4096  # and so does an array or a tensor with more numbers.
+WATCHED_DATA = 10_000  # the values that are watched within the items of such containers
+CODE = "<code>"  # In a path, the next key is a name from `Reach.of`.
 CONTAINERS = (dict, list, set, collections.deque)
 _PLAIN = {type(None), bool, int, float, str}
 _MEMBERS = ("_modules", "_buffers", "_parameters")
@@ -27,6 +32,8 @@ Appended = list[tuple[Path, list]]
 
 def name_of(path: Path) -> str:
     """Returns a path as users know it."""
+    while CODE in path:
+        path = path[path.index(CODE) + 1 :]
     return ".".join(str(key) for key in path if key not in _MEMBERS)
 
 
@@ -149,40 +156,93 @@ class _Tensors:
                 t.data = copy.clone()
 
 
+class _DataTensors(_Tensors):
+    """Once these tensors were found unchanged, they are compared again only if their versions change."""
+
+    def __init__(self, found: list[tuple[Path, torch.Tensor]]) -> None:
+        super().__init__(found)
+        self._versioned = [t for _, t in found if not t.is_inference()]
+        self._unchanged: Optional[list[int]] = None
+
+    def changes(self) -> list[Path]:
+        versions = [t._version for t in self._versioned]
+        paths = [] if versions == self._unchanged else super().changes()
+        self._unchanged = None if paths else versions
+        return paths
+
+
+class _Search:
+    """Finds what a snapshot watches. Attributes come first, so a path leads through code only if it has to."""
+
+    def __init__(self, roots: dict[str, Any], ignored: Iterable[object]) -> None:
+        self.containers: list[_Container] = []
+        self.variables: dict[tuple, tuple[Path, Variable]] = {}  # by place
+        self.tensors: list[tuple[Path, torch.Tensor]] = []
+        self.data_tensors: list[tuple[Path, torch.Tensor]] = []
+        self._reach = Reach()
+        self._seen = set(map(id, ignored))
+        self._attributes: collections.deque = collections.deque(((name,), x) for name, x in roots.items())
+        self._code: collections.deque = collections.deque()
+        self._data: collections.deque = collections.deque()
+        self._in_data = False
+        self._room = WATCHED_DATA
+        while self._room > 0 and (queue := self._attributes or self._code or self._data):
+            self._in_data |= queue is self._data
+            self._visit(*queue.popleft())
+
+    def _visit(self, path: Path, x: Any) -> None:
+        kind = type(x)
+        if id(x) in self._seen or issubclass(kind, torch.utils.data.Dataset):
+            return
+        self._seen.add(id(x))
+        if kind is np.ndarray and x.flags.writeable:
+            with contextlib.suppress(TypeError, ValueError):  # Torch lacks some of numpy's types and layouts.
+                self._add_tensor(path, torch.from_numpy(x))
+        elif _is_dense(x):
+            self._add_tensor(path, x)
+        elif issubclass(kind, (*CONTAINERS, tuple)):
+            self._add_contents(path, x)
+        elif issubclass(kind, CALLABLES):
+            self._add_code(path, x)
+        elif self._reach.is_users(kind.__module__):
+            self._add_contents(path, attributes_of(x))
+            self._add_code(path, x)
+        elif len(path) == 1 or _holds_state(kind):
+            self._add_contents(path, attributes_of(x))
+
+    def _add_tensor(self, path: Path, t: torch.Tensor) -> None:
+        is_data = self._in_data or CODE in path and t.numel() > DATA_NUMBERS
+        (self.data_tensors if is_data else self.tensors).append((path, t))
+
+    def _add_contents(self, path: Path, x: Any) -> None:
+        if isinstance(x, CONTAINERS):
+            self.containers.append(_Container(path, x))
+        if self._in_data:
+            self._room -= 1 + len(x)
+        if len(x) <= LONGEST:
+            items = x.items() if isinstance(x, dict) else enumerate(x)
+            queue = self._data if len(x) > DATA_ITEMS and CODE in path else self._attributes
+            queue += [((*path, key), item) for key, item in items if key not in _UNWATCHED and type(item) not in _PLAIN]
+
+    def _add_code(self, path: Path, x: Any) -> None:
+        for name, held in self._reach.of(x).items():
+            if issubclass(type(held), Variable):
+                self.variables.setdefault(held.place, ((*path, CODE, name), held))
+            self._code.append(((*path, CODE, name), value_of(held)))
+
+
 class Snapshot:
-    """The attributes of some objects, with the containers, tensors, modules and objects of the script in them."""
+    """The state of some objects: their attributes at any depth, and what the script's code among those reaches."""
 
     def __init__(self, roots: dict[str, Any], ignored: Iterable[object] = ()) -> None:
-        self._found: list[_Container] = []
-        tensors = []
-        is_users = functools.lru_cache(maxsize=None)(UserCode().has_module)
-        seen = set(map(id, ignored))
-        queue: collections.deque = collections.deque(((name,), x) for name, x in roots.items())
-        while queue:
-            path, x = queue.popleft()
-            if id(x) in seen or issubclass(type(x), torch.utils.data.Dataset):
-                continue
-            seen.add(id(x))
-            if type(x) is np.ndarray and x.flags.writeable:
-                with contextlib.suppress(TypeError, ValueError):  # Torch lacks some of numpy's types and layouts.
-                    tensors.append((path, torch.from_numpy(x)))
-            elif _is_dense(x):
-                tensors.append((path, x))
-            elif issubclass(type(x), (*CONTAINERS, tuple)):
-                queue += self._watch(path, x)
-            elif len(path) == 1 or _holds_state(type(x)) or is_users(type(x).__module__):
-                queue += self._watch(path, attributes_of(x))
-        self._containers = _Containers(self._found)
-        self._tensors = _Tensors(tensors)
+        found = _Search(roots, ignored)
+        self._containers = _Containers(found.containers)
+        self._variables = list(found.variables.values())
+        self._tensors = _Tensors(found.tensors)
+        self._data_tensors = _DataTensors(found.data_tensors)
 
-    def _watch(self, path: Path, x: Any) -> list[tuple[Path, Any]]:
-        """Watches a container, and returns its contents."""
-        if isinstance(x, CONTAINERS):
-            self._found.append(_Container(path, x))
-        if len(x) > LONGEST:
-            return []
-        items = x.items() if isinstance(x, dict) else enumerate(x)
-        return [((*path, key), value) for key, value in items if key not in _UNWATCHED and type(value) not in _PLAIN]
+    def _assigned(self) -> list[tuple[Path, Variable]]:
+        return [(path, variable) for path, variable in self._variables if variable.read() is not variable.value]
 
     def take_appended(self, new_lists: bool) -> Appended:
         """Removes the items that were appended to lists, and returns them. `new_lists` includes a defaultdict's."""
@@ -190,7 +250,12 @@ class Snapshot:
 
     def changes(self) -> list[Path]:
         """Returns the places that have other values. Those with a new, but equal value get the watched one back."""
-        paths = self._tensors.changes()
+        paths = self._tensors.changes() + self._data_tensors.changes()
+        for path, variable in self._assigned():
+            if _is_same(variable.read(), variable.value):
+                variable.restore()
+            else:
+                paths.append(path)
         for container in self._containers.touched():
             changed = container.changes()
             if not changed:
@@ -202,21 +267,27 @@ class Snapshot:
         """Undoes all changes."""
         for container in self._containers.touched():
             container.restore()
+        for _, variable in self._assigned():
+            variable.restore()
         self._tensors.restore()
+        self._data_tensors.restore()
 
 
 def _holds_state(kind: type) -> bool:
     return issubclass(kind, (torch.nn.Module, types.SimpleNamespace)) and not kind.__module__.startswith("tributary.")
 
 
-def append(roots: dict[str, Any], appended: Appended) -> None:
+def append(roots: dict[str, Any], appended: Appended, reach: Reach) -> None:
     """Appends what `Snapshot.take_appended` has returned, in this process or in another."""
     for path, items in appended:
         target: Any = roots
         for key in path:
-            if isinstance(target, (type, types.ModuleType, types.FunctionType)):  # No snapshot leads through these.
+            if key == CODE:
+                target = reach.of(target)
+            elif isinstance(target, (type, types.ModuleType, types.FunctionType)):  # No snapshot has such a path.
                 raise KeyError(name_of(path))
-            target = (target if isinstance(target, (dict, Sequence)) else attributes_of(target))[key]
+            else:
+                target = value_of((target if isinstance(target, (dict, Sequence)) else attributes_of(target))[key])
         list.extend(target, items)
 
 

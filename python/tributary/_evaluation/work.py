@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import hashlib
 import itertools
 from typing import Any, Callable, Iterator, Optional, Sequence
@@ -13,7 +14,8 @@ from .._checks.checksums import checksum_of, checksum_of_whole
 from ..seeds import generators, seed_all, seed_of
 from . import reader, results
 from .draws import OwnGenerators, States, global_states
-from .effects import Appended, Snapshot, append, forward_hook_of_script, name_of
+from .effects import CODE, Appended, Snapshot, append, forward_hook_of_script, name_of
+from .reach import Reach
 from .undivided import Undivided
 
 LAZY = (UninitializedBuffer, UninitializedParameter)
@@ -70,7 +72,7 @@ class Work:
 
     Attributes:
         count: The number of batches.
-        dropped: An attribute of the model whose changes were undone.
+        dropped: An attribute of the model, or a variable, whose changes were undone.
     """
 
     @_inspecting()
@@ -86,8 +88,13 @@ class Work:
         self._generators = generators({t.device for t in self._weights})
         self._global = global_states(self._generators)
         self._of_data = OwnGenerators(loader.collate_fn, loader.dataset, loader.batch_sampler)
-        self._roots = {"self": evaluation.owner, "model": evaluation.model}
-        self._ignored = (*evaluation.ignored, loader.dataset, loader.collate_fn)
+        self._roots = {
+            "self": evaluation.owner,
+            "model": evaluation.model,
+            "function": evaluation.function,
+            "collator": functools.partial(loader.collate_fn),  # As a root, a library's collator would be watched too.
+        }
+        self._ignored = (*evaluation.ignored, loader.dataset)
         self._initial = self._settled = Snapshot(self._roots, self._ignored)
         self._of_model = OwnGenerators()
         self._reader = reader.kept.get(loader) or reader.Reader(loader)
@@ -139,7 +146,7 @@ class Work:
             return appended
         changes = self._settled.changes()
         for path in changes:
-            if path[0] == "self" or "_buffers" in path:
+            if path[0] == "self" and CODE not in path or "_buffers" in path:
                 raise Undivided(f"it changes {name_of(path)}: use eval() mode, and collect values in a list instead")
             if not asked:
                 raise Undivided(f"it changes {name_of(path)}: {ASK}")
@@ -149,7 +156,7 @@ class Work:
         return appended
 
     def undo(self) -> None:
-        """Restores the model, the owner and all generators."""
+        """Restores the model, the owner, the script's variables and all generators."""
         self._initial.restore()
         self._of_model.restore()
         self._of_data.restore()
@@ -166,7 +173,8 @@ class Work:
 
 
 def _replay(encoded: dict[int, bytes], roots: dict, device: torch.device) -> Iterator:
+    reach = Reach()
     for batch in range(len(encoded)):
         result, appended = results.decode(encoded.pop(batch), device)
-        append(roots, appended)
+        append(roots, appended, reach)
         yield result

@@ -119,7 +119,7 @@ class Evaluations:
             asked=bool(trainer.divide_evaluation),
             needs=not self._helps,
             owner=trainer,
-            ignored=(trainer.train_dataset, trainer.eval_dataset, trainer.data_collator, trainer.optimizer),
+            ignored=(trainer.train_dataset, trainer.eval_dataset, trainer.optimizer),
         )
         # Seq2SeqTrainer fills in defaults after its first batch, which may change the length of the next ones.
         generation = Snapshot({"config": getattr(trainer.model, "generation_config", None)})
