@@ -165,6 +165,29 @@ func TestFetchOfAFinishedJobNeedsNoBeacon(t *testing.T) {
 	whole(t, s, err)
 }
 
+// laggingConn registers its subscriptions only with its first message, as a broker that reads it late would.
+type laggingConn struct {
+	*archive
+	isRead bool
+}
+
+func (c *laggingConn) Publish(subject string, h *wire.Header, payload []byte) error {
+	c.isRead = true
+	return c.archive.Publish(subject, h, payload)
+}
+
+func TestFetchDoesNotOvertakeItsSubscription(t *testing.T) {
+	a := newArchive(t, false).finish()
+	data := &laggingConn{archive: a}
+	a.lose = func(h *wire.Header) bool { return h.Kind == wire.News && !data.isRead }
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), again/2)
+		defer cancel()
+		s, err := Fetch(ctx, data, a, a.pipe)
+		whole(t, s, err)
+	})
+}
+
 // The answers to many probes about a lost chunk cause one more pull.
 func TestFetchPullsOnceMore(t *testing.T) {
 	a := newArchive(t, false).finish()
