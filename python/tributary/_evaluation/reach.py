@@ -106,7 +106,7 @@ class Reach:
         if not self.is_users(function.__globals__.get("__name__")):  # functools.wraps changes __module__.
             return _by_type(vars(function).get("__wrapped__"))
         code = function.__code__
-        found = {f"{code.co_name}.__dict__": vars(function), **(function.__kwdefaults__ or {})}
+        found: dict[str, Any] = {f"{code.co_name}.__dict__": vars(function), **(function.__kwdefaults__ or {})}
         found.update(zip(reversed(code.co_varnames[: code.co_argcount]), reversed(function.__defaults__ or ())))
         for name in sorted(operands_in(code, "IMPORT_NAME")):
             found[name] = sys.modules.get(name)
@@ -118,7 +118,7 @@ class Reach:
 
     def _in_modules(self, values: list, words: set[str]) -> Iterator[tuple[str, Variable]]:
         """Yields the globals with some names, of the script's modules among `values` and of the modules in those."""
-        seen = set()
+        seen: set[int] = set()
         for x in values:
             names = attributes_of(x) if type(x) is types.ModuleType else {}
             if id(x) not in seen and self.is_users(names.get("__name__")):
