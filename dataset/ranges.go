@@ -1,5 +1,23 @@
 package dataset
 
+import "slices"
+
+// ForReading returns the schema for a job with the given version of the reading rules. Before [StandardReading], that
+// is the schema by range that the same rows would have given. For later versions and for 0, it is s itself.
+func (s *Schema) ForReading(reading int) *Schema {
+	if !s.Standardized || reading == 0 || reading >= StandardReading {
+		return s
+	}
+	ranged := *s
+	ranged.Standardized = false
+	ranged.Reading = min(s.Reading, RangeReading)
+	ranged.Columns = slices.Clone(s.Columns)
+	for i := range ranged.Columns {
+		ranged.Columns[i].Center, ranged.Columns[i].Scale = 0, 0
+	}
+	return &ranged
+}
+
 // Ranges converts examples between the scaling of a standardised schema and the scaling by range, in which every
 // feature spans 0 to 1. Adversarial attacks measure their distances in the latter.
 type Ranges struct{ standard, ranged []feature }
@@ -9,9 +27,7 @@ func (s *Schema) Ranges() *Ranges {
 	if s == nil || !s.Standardized {
 		return nil
 	}
-	ranged := *s
-	ranged.Standardized = false
-	return &Ranges{standard: s.features(), ranged: ranged.features()}
+	return &Ranges{standard: s.features(), ranged: s.ForReading(RangeReading).features()}
 }
 
 // FromStandard returns the standardised examples x scaled by range. If r is nil, it returns x itself.
@@ -36,4 +52,26 @@ func rescaled(x []float32, from, to []feature) []float32 {
 		out[i] = to[i%len(to)].apply(float32(from[i%len(from)].undo(x[i])))
 	}
 	return out
+}
+
+// Conversion returns the map x·factor + shift that gives each feature of s the kind of scaling that to has. It uses the
+// ranges, centres and scales of the schema that is standardised. The results are nil if both have the same kind.
+func (s *Schema) Conversion(to *Schema) (factors, shifts []float64) {
+	var have, want []feature
+	switch ours, theirs := s.Ranges(), to.Ranges(); {
+	case ours != nil && theirs == nil:
+		have, want = ours.standard, ours.ranged
+	case ours == nil && theirs != nil:
+		have, want = theirs.ranged, theirs.standard
+	default:
+		return nil, nil
+	}
+	factors, shifts = make([]float64, len(have)), make([]float64, len(have))
+	for i, w := range want {
+		if w.unit != 0 {
+			factors[i] = have[i].unit / w.unit
+			shifts[i] = (have[i].offset - w.offset) / w.unit
+		}
+	}
+	return factors, shifts
 }

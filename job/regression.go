@@ -1,12 +1,5 @@
 package job
 
-// standardReading is the version of the reading rules from which a table's numbers are standardised. Package dataset
-// defines it.
-const standardReading = 6
-
-// standardized reports whether the data are read by rules that standardise numbers. The digest does not show that.
-func (d *DataRecord) standardized() bool { return d != nil && d.Reading >= standardReading }
-
 // checkRegression refuses the settings that need classes in a job with a continuous label.
 func (s *Spec) checkRegression(c *checker) {
 	d := &s.Data

@@ -12,7 +12,7 @@ import (
 
 // freeze loads the frozen base model that the adapters of m extend, and stores it in spec. It does nothing if m has no
 // adapters.
-func freeze(spec *train.ModelSpec, m *job.Model, s train.Shape) error {
+func freeze(spec *train.ModelSpec, m *job.Model, s train.Shape, rows *dataset.Schema) error {
 	if m.Adapters == (job.Adapters{}) {
 		return nil
 	}
@@ -24,12 +24,20 @@ func freeze(spec *train.ModelSpec, m *job.Model, s train.Shape) error {
 	if err != nil {
 		return err
 	}
-	params, err := checkpoint.ReadSafetensors(m.Adapters.From, l)
+	params, err := readModel(m.Adapters.From, l, rows)
 	if err != nil {
 		return fmt.Errorf("model.adapters.from: %w", err)
 	}
 	spec.Adapters = &train.Adapters{Rank: m.Adapters.Rank, Frozen: params}
 	return nil
+}
+
+// DescribeAdapters adds to meta, the metadata of a file of unmerged adapters, how the job's table was scaled. That may
+// differ from the scaling in the file of their base model.
+func DescribeAdapters(rec *job.Record, meta map[string]string) {
+	if rec.Data != nil && (rec.Spec.Data.IsTable() || rec.Spec.HasRegisteredClients()) {
+		meta[metaData] = string(rec.Data.Schema)
+	}
 }
 
 // MergeAdapters returns the layout and parameters of the job's frozen base model with the trained adapters merged into
@@ -43,7 +51,7 @@ func MergeAdapters(rec *job.Record, l *layout.Layout, params []float32) (*layout
 		return nil, nil, err
 	}
 	spec, shape := modelSpec(&rec.Spec.Model), train.Shape(schema.Shape())
-	if err := freeze(&spec, &rec.Spec.Model, shape); err != nil {
+	if err := freeze(&spec, &rec.Spec.Model, shape, schema); err != nil {
 		return nil, nil, err
 	}
 	if err := rec.SameFrozen(checkpoint.Digest(spec.Adapters.Frozen)); err != nil {

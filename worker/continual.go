@@ -62,6 +62,10 @@ func (t *Task) loadContinualState(c *lossAdapter) error {
 	if err != nil {
 		return fmt.Errorf("objective.past: %w; want the model of a job with objective %s and the same layers", err, c.loss.Name)
 	}
+	if scaleDifferently(schemaOfModel(t.Spec.Loss.Past), t.Schema) { // A diagonal curvature has no equivalent in the other scaling.
+		return fmt.Errorf("objective.past: %s scales numbers differently from this job, and the state of %s cannot be converted: train both tasks with data.reading=5",
+			t.Spec.Loss.Past, c.loss.Name)
+	}
 	c.continual.digest = checkpoint.Digest(x)
 	c.continual.add(layout.Tensor{Name: "past", Shape: []int{1, n}}, x[:n])
 	own := len(m.Tensors())

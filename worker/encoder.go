@@ -53,7 +53,7 @@ func (t *Task) addViewers(c *lossAdapter) error {
 	if c.viewers = (&viewers{encoder: m, params: l.P}); t.Spec.Loss.Past == "" {
 		return nil
 	}
-	if c.viewers.previous, err = checkpoint.ReadSafetensors(t.Spec.Loss.Past, l); err != nil {
+	if c.viewers.previous, err = readModel(t.Spec.Loss.Past, l, t.Schema); err != nil {
 		return fmt.Errorf("objective.past: %w; want the model of a job with objective %s and the same layers", err, c.loss.Name)
 	}
 	c.continual.digest = checkpoint.Digest(c.viewers.previous)

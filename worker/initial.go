@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
+	"tributary/dataset"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
@@ -21,9 +22,14 @@ func HasInitialParams(s *job.Spec) bool {
 }
 
 // InitialParams returns the initial parameters of a job for which [HasInitialParams] is true. It loads the data only if
-// the model file does not have all tensors, as when the model was trained without the objective's own tensors.
+// the model file does not have all tensors, as when the model was trained without the objective's own tensors, or if
+// it must be converted for standardised rows.
 func InitialParams(s *job.Spec, l *layout.Layout) ([]float32, error) {
-	w, err := fromFile(s, l)
+	rows, err := initialScaling(s)
+	if err != nil {
+		return nil, err
+	}
+	w, err := fromFile(s, l, rows)
 	if err != nil || len(w) == l.P {
 		return w, err
 	}
@@ -43,7 +49,7 @@ func (t *Task) InitialParams(l *layout.Layout) ([]float32, error) {
 	if !HasInitialParams(t.Spec) {
 		return nil, nil
 	}
-	w, err := fromFile(t.Spec, l)
+	w, err := fromFile(t.Spec, l, t.Schema)
 	if err != nil || len(w) == l.P {
 		return w, err
 	}
@@ -54,9 +60,35 @@ func (t *Task) InitialParams(l *layout.Layout) ([]float32, error) {
 // is none.
 func initFile(s *job.Spec) string { return cmp.Or(s.Model.Init, s.Loss.Past) }
 
+// ConvertsInitialParams reports whether the job's initial model was trained with the other kind of scaling. Only
+// [InitialParams] then gives the parameters, and the file must not be uploaded as it is.
+func ConvertsInitialParams(s *job.Spec) (bool, error) {
+	trained := schemaOfModel(initFile(s))
+	if trained == nil || s.OwnWorkers() || s.HasWorld() {
+		return false, nil
+	}
+	standardized, err := standardizes(s)
+	return err == nil && standardized != trained.Standardized, err
+}
+
+// initialScaling returns the schema for which the job's initial model must be converted, or nil if it fits as it is.
+func initialScaling(s *job.Spec) (*dataset.Schema, error) {
+	if converts, err := ConvertsInitialParams(s); !converts {
+		return nil, err
+	}
+	if trained := schemaOfModel(initFile(s)); trained != nil && trained.Standardized {
+		return trained.ForReading(dataset.RangeReading), nil
+	}
+	t, err := submittedTask(s)
+	if err != nil {
+		return nil, err
+	}
+	return t.Schema, nil
+}
+
 // fromFile reads the parameters in the job's initial model file, and returns nil if there is no such file. The result
 // lacks the objective's own tensors, which come last, if the model was trained without them.
-func fromFile(s *job.Spec, l *layout.Layout) ([]float32, error) {
+func fromFile(s *job.Spec, l *layout.Layout, rows *dataset.Schema) ([]float32, error) {
 	file := initFile(s)
 	if file == "" {
 		return nil, nil
@@ -65,7 +97,7 @@ func fromFile(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := checkpoint.ReadSafetensors(file, l)
+	w, err := readModel(file, l, rows)
 	if err != nil {
 		return nil, fmt.Errorf("model.init: %w", err)
 	}

@@ -17,6 +17,9 @@ func OpenInitialParams(s *job.Spec, l *layout.Layout) *checkpoint.Values {
 	if part, err := tensorsInFile(s, file, l); err != nil || part.P != l.P {
 		return nil
 	}
+	if converts, err := ConvertsInitialParams(s); err != nil || converts {
+		return nil
+	}
 	v, _ := checkpoint.OpenValues(file, l)
 	return v
 }

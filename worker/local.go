@@ -54,9 +54,6 @@ func (t *Task) RunLocal(ctx context.Context, each func(Evaluated) error) ([]floa
 		return nil, err
 	}
 	first, err := t.InitialParams(p.Layout)
-	if err == nil && s.Model.Init != "" {
-		first, err = InitialParams(s, p.Layout)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ func shapeTask(s *job.Spec) (*Task, *layout.Layout, error) {
 	l, err := layout.New(m.Tensors(), 0)
 	t.World = c.rollouts.Spec()
 	t.initial = sync.OnceValues(func() ([]float32, error) {
-		given, unread := fromFile(s, l)
+		given, unread := fromFile(s, l, nil)
 		w, err := t.completeInitial(l, given)
 		return w, errors.Join(unread, err)
 	})

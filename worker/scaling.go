@@ -5,32 +5,20 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/checkpoint"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/objective"
 )
 
-// modelFile is a trained model that a field of a job names.
-type modelFile struct{ field, path string }
-
-// modelFiles returns the trained models that see the job's examples.
-func modelFiles(s *job.Spec) []modelFile {
-	all := []modelFile{{"model.init", s.Model.Init}, {"model.adapters.from", s.Model.Adapters.From},
-		{"distill.teacher", s.Distill.Teacher}, {"objective.past", s.Loss.Past}, {"data.upsample", s.Data.Upsample}}
-	return slices.DeleteFunc(all, func(f modelFile) bool { return f.path == "" })
-}
-
-// schema returns the model's schema, or nil if it has none. The reader of its parameters reports an unreadable file.
-func (f modelFile) schema() *dataset.Schema {
-	meta, _ := checkpoint.ReadMetadata(f.path)
-	schema, _ := dataset.DecodeSchema([]byte(meta[metaData]))
-	return schema
-}
-
 // NewJobReading returns the data.reading that the commands give a new job on a table that names none. It is the newest,
-// unless the job names a schema or a model whose numbers are not standardised.
-func NewJobReading(s *job.Spec) int { return cmp.Or(inheritedReading(s), dataset.StandardReading) }
+// unless the job names a schema or a model whose numbers are not standardised, or saves a continual-learning state.
+func NewJobReading(s *job.Spec) int {
+	if loss, _ := objective.Lookup(s.Loss.Rule); loss.Past != nil {
+		// The state that this objective saves cannot be converted, and the next task may have to scale by range.
+		return cmp.Or(inheritedReading(s), dataset.RangeReading)
+	}
+	return cmp.Or(inheritedReading(s), dataset.StandardReading)
+}
 
 // ReadingOf returns the version of the rules by which [Load] reads the job's table. A classification that names no
 // version, schema or model keeps the scaling by range, so that Go programs keep their results.
@@ -44,25 +32,60 @@ func ReadingOf(s *job.Spec) int {
 	return cmp.Or(inheritedReading(s), dataset.RangeReading)
 }
 
-// inheritedReading returns the reading that scales numbers like the schema or model that the job names, or 0 if the job
-// names neither. A file that does not tell counts as one of an earlier release.
+// inheritedReading returns the reading that scales numbers like the schema and the models that the job names, or 0 if
+// the job names none. If they differ, the scaling by range wins, because only a standardised file describes both kinds.
 func inheritedReading(s *job.Spec) int {
-	var schemas []*dataset.Schema
-	if s.Data.Schema != "" {
-		text, _ := dataset.ReadSchemaFile(s.Data.Schema) // Loading the data reports these errors.
-		schema, _ := dataset.DecodeSchema(text)
-		schemas = append(schemas, schema)
-	}
-	for _, f := range modelFiles(s) {
-		schemas = append(schemas, f.schema())
-	}
-	switch {
-	case len(schemas) == 0:
+	if s.Data.Schema == "" && len(modelFiles(s)) == 0 {
 		return 0
-	case slices.ContainsFunc(schemas, func(x *dataset.Schema) bool { return x != nil && x.Standardized }):
-		return dataset.StandardReading
 	}
-	return dataset.RangeReading
+	if s.Data.Schema == "" {
+		return cmp.Or(readingOfModels(s), dataset.RangeReading) // Files that do not tell count as an earlier release's.
+	}
+	if schema, err := namedSchema(s); err != nil || !schema.Standardized { // Loading the data reports the error.
+		return dataset.RangeReading
+	}
+	return cmp.Or(readingOfModels(s), dataset.StandardReading)
+}
+
+// readingOfModels is like inheritedReading for the models alone. It returns 0 if none has a schema on this machine.
+func readingOfModels(s *job.Spec) (reading int) {
+	for _, f := range modelFiles(s) {
+		switch schema := schemaOfModel(f.path); {
+		case schema == nil:
+		case schema.Standardized:
+			reading = dataset.StandardReading
+		default:
+			return dataset.RangeReading
+		}
+	}
+	return reading
+}
+
+// schemaReading returns the reading for which the job's data.schema is converted, or 0 if nothing asks for one.
+func schemaReading(s *job.Spec) int { return cmp.Or(s.Data.Reading, readingOfModels(s)) }
+
+// namedSchema returns the schema in the file data.schema.
+func namedSchema(s *job.Spec) (*dataset.Schema, error) {
+	text, err := dataset.ReadSchemaFile(s.Data.Schema)
+	if err != nil {
+		return nil, err
+	}
+	return dataset.DecodeSchema(text)
+}
+
+// standardizes reports whether the job standardises its numbers. It reads no rows.
+func standardizes(s *job.Spec) (bool, error) {
+	if s.Data.Schema == "" {
+		return s.Data.IsTable() && ReadingOf(s) >= dataset.StandardReading && !sourceOf(s).ByRange, nil
+	}
+	if reading := schemaReading(s); reading != 0 && reading < dataset.StandardReading {
+		return false, nil
+	}
+	schema, err := namedSchema(s)
+	if err != nil {
+		return false, fmt.Errorf("data.schema: %w", err)
+	}
+	return schema.Standardized, nil
 }
 
 // sourceOf is like [Source], and adds what follows from the job's other sections.
@@ -79,28 +102,19 @@ func sourceOf(s *job.Spec) dataset.Source {
 	return source
 }
 
-// checkScaling returns an error if the model in f was trained on another kind of label or scaling than the task has.
-func (t *Task) checkScaling(f modelFile) error {
-	theirs := f.schema()
-	if theirs == nil || t.Schema == nil {
-		return nil
+// openReading is the [job.OpenReading] of a specification that was passed to [NewRecord].
+type openReading struct{ spec *job.Spec }
+
+// Read implements [job.OpenReading].
+func (o openReading) Read(reading int) (*job.DataRecord, error) {
+	s := *o.spec
+	s.Data.Reading = reading
+	t, err := submittedTask(&s)
+	if err != nil {
+		return nil, err
 	}
-	if theirs.Regression && !t.Schema.Regression {
-		return fmt.Errorf("%s: %s predicts a number, and this job's label is read as classes: set data.regression=true, or name a classifier", f.field, f.path)
-	}
-	if theirs.Standardized == t.Schema.Standardized {
-		return nil
-	}
-	kind, reading := "scaled by their range", dataset.RangeReading
-	if theirs.Standardized {
-		kind, reading = "standardised", dataset.StandardReading
-	}
-	advice := fmt.Sprintf("set data.reading=%d, and name only models of that kind", reading)
-	switch {
-	case t.Spec.Data.Schema != "" && t.Schema.Format == "csv" || t.Spec.IsPrivate() && t.Spec.Data.IsTable():
-		advice = fmt.Sprintf("write data.schema with tributary data sample.csv --reading %d -o schema.json", reading)
-	case !t.Spec.Data.IsTable():
-		advice = fmt.Sprintf("train that model with data.reading=%d", dataset.RangeReading)
-	}
-	return fmt.Errorf("%s: %s was trained on numbers that are %s, and this job's are not: %s", f.field, f.path, kind, advice)
+	return t.dataRecord()
 }
+
+// Adopt implements [job.OpenReading].
+func (o openReading) Adopt(reading int) { o.spec.Data.Reading = reading }

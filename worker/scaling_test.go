@@ -38,7 +38,7 @@ func loadedTask(t *testing.T, s *job.Spec) *Task {
 
 func TestJobKeepsTheScalingOfItsFiles(t *testing.T) {
 	with := amountsJob(t)
-	for reading, other := range map[int]int{5: 6, 6: 5} {
+	for _, reading := range []int{5, 6} {
 		first := with(fmt.Sprint("data.reading=", reading))
 		model := described(t, first)
 		schema, _ := json.Marshal(loadedTask(t, first).Schema)
@@ -49,10 +49,29 @@ func TestJobKeepsTheScalingOfItsFiles(t *testing.T) {
 				t.Errorf("%s of reading %d: got reading %d, %v", set, reading, NewJobReading(s), err)
 			}
 		}
-		mixed := loadedTask(t, with("distill.teacher="+model, fmt.Sprint("data.reading=", other)))
-		for _, err := range []error{mixed.CheckData(), mixed.CheckTeacher()} {
-			if !strings.Contains(fmt.Sprint(err), fmt.Sprint("set data.reading=", reading)) {
-				t.Errorf("reading %d with a teacher of %d: got %v", other, reading, err)
+	}
+}
+
+// sampleSchema writes the schema that tributary data -o gives the job's table with a reading.
+func sampleSchema(t *testing.T, s *job.Spec, reading int) string {
+	t.Helper()
+	source := Source(&s.Data)
+	source.Reading = reading
+	schema, _, err := source.Schema()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fileOfRows(t, "schema.json", string(must(json.Marshal(schema))), 0, nil)
+}
+
+func TestNewSchemaServesJobsByRange(t *testing.T) {
+	with := amountsJob(t)
+	old, fresh := "data.schema="+sampleSchema(t, with(), 5), "data.schema="+sampleSchema(t, with(), 6)
+	for _, why := range []string{"data.reading=5", "data.reading=4", "model.init=" + described(t, with())} {
+		for _, sets := range [][]string{{why}, {why, "federated={}", "data.path=", "data.name=local"}} {
+			got, want := must(NewRecord(with(append(sets, fresh)...))).Data, must(NewRecord(with(append(sets, old)...))).Data
+			if got.Digest != want.Digest || got.Reading != want.Reading || string(got.Schema) != string(want.Schema) {
+				t.Errorf("%v: got %s, want %s", sets, got.Schema, want.Schema)
 			}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 
-	"tributary/checkpoint"
 	"tributary/layout"
 	"tributary/train"
 )
@@ -30,7 +29,7 @@ func (t *Task) CheckTeacher() error {
 
 func newTeacher(task *Task) (*teacher, error) {
 	d := task.Spec.Distill
-	if err := task.checkScaling(modelFile{"distill.teacher", d.Teacher}); err != nil { // The submitter may lack the file.
+	if err := task.checkLabel(modelFile{"distill.teacher", d.Teacher}); err != nil { // The submitter may lack the file.
 		return nil, err
 	}
 	m, err := train.NewModel(train.ModelSpec{Kind: d.Kind, Hidden: d.Hidden, Channels: d.Channels}, train.Shape(task.Train.Shape()))
@@ -41,7 +40,7 @@ func newTeacher(task *Task) (*teacher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("distill: %w", err)
 	}
-	params, err := checkpoint.ReadSafetensors(d.Teacher, l)
+	params, err := readModel(d.Teacher, l, task.Schema)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("distill.teacher: %w", err)
 	}

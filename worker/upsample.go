@@ -17,6 +17,9 @@ func upsample(set *dataset.Set, file string) (*dataset.Set, error) {
 	if has, want := train.Shape(c.Schema.Shape()), train.Shape(d.Shape()); has != want {
 		return nil, fmt.Errorf("data.upsample: the model in %s is for %d features and %d classes, the data have %d and %d", file, has.Dim, has.Classes, want.Dim, want.Classes)
 	}
+	if err := convertModel(c.params, c.model.Tensors(), c.Schema, set.Schema); err != nil {
+		return nil, fmt.Errorf("data.upsample: %s: %w", file, err)
+	}
 	scores, losses := make([]float32, d.N*d.Classes), make([]float64, d.N)
 	b := batch{task: &Task{Set: set}}
 	for i := range d.N {

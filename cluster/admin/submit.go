@@ -212,8 +212,9 @@ func Restart(ctx context.Context, a authority.Authority, rec *job.Record) error 
 	return nil
 }
 
-// sameJob returns old if rec describes the same job apart from its placement, and an error otherwise.
-func sameJob(old, rec *job.Record) (*job.Record, error) {
+// sameJob returns old if given describes the same job apart from its placement, and an error otherwise.
+func sameJob(old, given *job.Record) (*job.Record, error) {
+	rec, reading := given.ReadLike(old)
 	rec = rec.Like(old)
 	if err := old.SameData(rec.Data); err != nil && reflect.DeepEqual(old.Spec, rec.Spec) {
 		return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
@@ -229,6 +230,9 @@ func sameJob(old, rec *job.Record) (*job.Record, error) {
 	}
 	if !there.Same(&here) {
 		return nil, fmt.Errorf("submit %q: %w: choose another with --set name=…", rec.Name, ErrExists)
+	}
+	if reading != 0 {
+		given.Data.Open.Adopt(reading)
 	}
 	return old, nil
 }

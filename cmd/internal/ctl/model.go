@@ -245,7 +245,9 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 // save writes a model whose parameters are in memory.
 func (c *ModelCmd) save(o *results.Model, rec *job.Record) error {
 	if c.Adapters {
-		return rundir.SaveTensors(c.Out, o.Pipeline.Layout, o.Params, map[string]string{"format": "pt"})
+		meta := map[string]string{"format": "pt"}
+		worker.DescribeAdapters(rec, meta)
+		return rundir.SaveTensors(c.Out, o.Pipeline.Layout, o.Params, meta)
 	}
 	return rundir.SaveModelWithPrivacy(c.Out, o.Pipeline.Layout, o.Params, rec, o.Privacy)
 }

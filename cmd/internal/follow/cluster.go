@@ -189,7 +189,13 @@ func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *jo
 		return nil, err
 	}
 	first := &admin.First{Ask: admin.NATSRequester(link.NATS()), Wait: patience, Waiting: onWait}
-	if rec.Spec.Model.Init != "" {
+	converts, err := worker.ConvertsInitialParams(rec.Spec)
+	if err != nil {
+		return nil, err
+	}
+	if converts {
+		onWait("the initial model is converted to this job's scaling of numbers, and the optimizer starts without a saved state")
+	} else if rec.Spec.Model.Init != "" {
 		if err := files.AddFile(first, p); err != nil {
 			return nil, fmt.Errorf("model.init: %w", err)
 		}

@@ -247,8 +247,18 @@ func PrefixError(file string, err error) error {
 	return errors.Join(errs...)
 }
 
-// PrintSubmitted is like [Print], and shows the intervals that a new job of large nodes gets when it is submitted.
-func (f *Flags) PrintSubmitted(s *job.Spec) error { return Print(f.withNodeIntervals(s)) }
+// PrintLoaded is like [Print], but leaves out a data.reading that the user has not named. The printed job then still
+// takes the reading of its stored job, or of a model that is added to it.
+func (f *Flags) PrintLoaded(s *job.Spec) error {
+	c := *s
+	if f.ChoseReading {
+		c.Data.Reading = 0
+	}
+	return Print(&c)
+}
+
+// PrintSubmitted is like [Flags.PrintLoaded], and shows the intervals that a new job of large nodes gets at submission.
+func (f *Flags) PrintSubmitted(s *job.Spec) error { return f.PrintLoaded(f.withNodeIntervals(s)) }
 
 // withNodeIntervals returns s with the defaults of large nodes, which depend on the size of the model. If the data
 // cannot be read here, that size is unknown, and it returns s.

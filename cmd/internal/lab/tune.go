@@ -47,7 +47,7 @@ func (c *TuneCmd) Run(ctx context.Context) error {
 		return err
 	}
 	if c.Print {
-		return jobflags.Print(spec)
+		return c.PrintLoaded(spec)
 	}
 	up := &up.Cmd{Flags: c.Flags, RunFlags: c.RunFlags}
 	u, err := up.Prepare(spec)

@@ -73,7 +73,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return jobflags.Print(spec)
+		return c.PrintLoaded(spec)
 	}
 	runs, err := c.runs()
 	if err != nil {
