@@ -24,7 +24,7 @@ var parts = []part{
 	{"ground", "layout role measure internal", ""},
 	{"rules", "optim aggregate fedopt privacy", "ground"},
 	{"system", `protocol round peers ledger snapshot table watch comm checkpoint shard replica cluster/node cluster/internal
-		cluster/authority cluster/gossip cluster/host cluster/place cluster/prom cluster/restore cluster/roster`, "ground rules"},
+		cluster/authority cluster/gossip cluster/host cluster/place cluster/prom cluster/restore cluster/roster internal/login`, "ground rules"},
 	{"workloads", "tape train dataset objective estimate prefer world search", "ground rules"},
 	{"jobs", "job client worker cluster", "ground rules system workloads"},
 	{"tools", "sim curves", "ground rules system workloads jobs"},

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"tributary/internal/bubble"
 	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/watch"
@@ -36,7 +36,7 @@ func TestShortRunHasARate(t *testing.T) {
 		"progress": func(m *Recorder) { m.Progress(2, 150, watch.Finished) },
 		"status":   func(m *Recorder) { m.SetStatus(watch.Status{Step: 150, State: watch.Finished}) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m := New(&protocol.Plan{}, t.TempDir(), slog.New(slog.DiscardHandler))
 			m.Open()
 			defer m.Close()
