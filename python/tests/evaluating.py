@@ -161,6 +161,8 @@ def with_lightning(net, divides, **options):
         def validation_step(self, batch, batch_idx, dataloader_idx=0):
             loss, logits = net(**batch).values()
             self.log("loss", loss)
+            self.log("number", loss.item(), reduce_fx="sum")
+            self.log("in a row", loss.double().view(1))
             self.log("worst", loss, reduce_fx=torch.max)
             self.outputs.append(logits)
             if dataloader_idx == 0:

@@ -18,6 +18,7 @@ FOREIGN_TEXT = 16 << 20  # limits the JSON text of another party, because parsin
 
 MAPPINGS: dict[str, Any] = {"dict": dict, "OrderedDict": collections.OrderedDict, "Counter": collections.Counter}
 SEQUENCES: dict[str, Any] = {"list": list, "tuple": tuple, "set": set, "frozenset": frozenset}
+SHARED_TYPES = ("float32", "float64", "int32", "int64")  # Torch and numpy have the same names for them.
 
 ReadInto = Callable[[np.ndarray, int], None]  # fills an array of bytes from an offset of the encoding
 
@@ -213,6 +214,9 @@ class _Decoder:
 
         if self._foreign and device != "cpu":
             raise Malformed("it has a tensor that is not on the CPU")
+        if dtype in SHARED_TYPES and math.prod(shape) == 1 and order == [*range(len(shape))] and not parameter:
+            # Metrics have many single numbers, and each call of torch takes longer than all of these steps.
+            return torch.tensor(self._array(dtype, shape, "C"), device=device, requires_grad=grad)
         kind = getattr(torch, dtype)
         self._check_room(math.prod(shape) * torch.empty(0, dtype=kind, device="cpu").element_size())
         dense = torch.empty(shape, dtype=kind, device="cpu")

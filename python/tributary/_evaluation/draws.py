@@ -18,6 +18,8 @@ GLOBAL = (torch.default_generator, getattr(random.random, "__self__"), getattr(n
 SEARCHED = 5000  # objects in which generators are looked for, the nearest first
 LONGEST = 50  # A longer container holds data.
 METHODS = ("__call__", "__getitem__", "__getitems__", "forward")
+HOLD_NOTHING = {type(None), bool, int, float, str, types.MethodWrapperType, types.WrapperDescriptorType}
+OFTEN_EMPTY = {dict, collections.OrderedDict, set}  # Each module has a dozen of these for its hooks.
 
 
 def _get_state(generator: Any) -> Any:
@@ -98,10 +100,6 @@ def _held_by(x: Any) -> Iterator[Any]:
         yield from (getattr(kind, name, None) for name in METHODS)
 
 
-def _is_empty(x: Any) -> bool:
-    return x is None or type(x) in (bool, int, float, str) or type(x) in (dict, collections.OrderedDict, set) and not x
-
-
 def _reachable(roots: Sequence[Any]) -> list[Any]:
     found = list(roots)
     seen = set(map(id, (*found, *GLOBAL)))
@@ -109,8 +107,11 @@ def _reachable(roots: Sequence[Any]) -> list[Any]:
         if len(found) > SEARCHED:
             break
         for held in _held_by(x):
-            if not _is_empty(held) and id(held) not in seen:
-                seen.add(id(held))
+            kind = type(held)
+            if kind in HOLD_NOTHING or kind in OFTEN_EMPTY and not held:
+                continue
+            if (identity := id(held)) not in seen:
+                seen.add(identity)
                 found.append(held)
     return found
 

@@ -2,6 +2,7 @@
 
 import collections
 import hashlib
+import statistics
 from typing import Any, Callable
 
 import numpy as np
@@ -50,6 +51,8 @@ def decode(data: bytes, device: torch.device) -> Any:
     source = np.frombuffer(data, np.uint8)
     try:
         values = plain_values.decode(lambda to, at: np.copyto(to, source[at : at + len(to)]), len(data), foreign=True)
+        if not any(values["on_device"]):
+            return values["result"]
         flags = iter(values["on_device"])
         return _mapped(values["result"], lambda x: x.to(device) if torch.is_tensor(x) and next(flags, False) else x)
     except (plain_values.Malformed, KeyError, TypeError) as e:
@@ -97,7 +100,7 @@ class Sketch:
             sums.append((signed.sum(), np.linalg.norm(finite)))
         signed, norms = np.array(sums).T
         self._sums.append(signed)
-        self._tolerances.append(tolerance * (norms + np.median(norms)))
+        self._tolerances.append(tolerance * (norms + statistics.median(norms)))  # np.median imports numpy.ma.
 
     def agrees(self, data: bytes) -> bool:
         """Reports whether another sketch differs from this one by no more than rounding."""

@@ -1,6 +1,5 @@
 """Divides the calls of `validation_step` and `test_step`, and lets Lightning's loop repeat their effects in order."""
 
-import contextlib
 import functools
 import importlib
 import inspect
@@ -14,6 +13,7 @@ from .._evaluation.reader import StandIn, as_loader
 from .._evaluation.undivided import Undivided
 from .._evaluation.work import Evaluation
 from ._contract import package_of
+from ._logged import LoggedValues
 from ._metrics import Metrics, copied
 
 ADVICE = "to divide it, call tributary.lightning.adopt(trainer, divide_evaluation=True)"
@@ -69,7 +69,7 @@ class DividedLoop:
     def _batches(self, index: int, loader: Any) -> Iterator:
         module = self._trainer.lightning_module
         self._metrics = Metrics(module)
-        self._devices: dict[str, torch.device] = {}  # where Lightning has moved each logged value
+        self._logged = LoggedValues(module, self._loop._results, package_of(self._trainer))
         evaluation = Evaluation(
             functools.partial(self._record, index),
             loader,
@@ -117,34 +117,18 @@ class DividedLoop:
         """Runs Lightning's bookkeeping around the events of a batch."""
         if not isinstance(batch, _Events):
             return own(batch, *args)
-        step = {f"{self._stage}_step": lambda *_: self._replay(batch)}
+        step = {f"{self._stage}_step": self._replay}
         with replacing(self._trainer.lightning_module, _on_before_batch_transfer=_nothing):
             with replacing(self._trainer.strategy, batch_to_device=_nothing, **step):
-                own(None, *args)
+                with replacing(self._loop, _build_step_args_from_hook_kwargs=lambda *_: (batch,)):
+                    own(None, *args)
 
     def _replay(self, events: _Events) -> None:
-        with self._trainer.precision_plugin.forward_context(), self._without_repeated_moves():
+        with self._trainer.precision_plugin.forward_context():
             for kind, name, *fields in events:
                 if kind != "log":
                     self._metrics.replay(kind, name, *fields)
                     continue
                 metric, value, args, options = fields
                 value = self._metrics.by_name[metric] if metric else value
-                self._trainer.lightning_module.log(name, value, *args, **options)
-
-    @contextlib.contextmanager
-    def _without_repeated_moves(self) -> Iterator[None]:
-        """Skips moving a logged value to the device that it is on, which takes most of the time of `self.log`.
-
-        Every process logs every batch, so that time is not divided.
-        """
-        with contextlib.ExitStack() as stack:
-            for key, logged in self._loop._results.items():
-                stack.enter_context(replacing(logged, to=functools.partial(self._move, key, logged)))
-            yield
-
-    def _move(self, key: str, logged: Any, device: torch.device) -> Any:
-        if self._devices.get(key) == device:
-            return logged
-        self._devices[key] = device
-        return type(logged).to(logged, device)
+                self._logged.log(name, value, args, options)

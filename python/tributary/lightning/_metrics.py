@@ -22,12 +22,13 @@ def _merge_of(metric: Any, state: str) -> Optional[Callable]:
     return None if merge is torch.add and default.any() else merge
 
 
-def _has_additive_states(metric: Any) -> bool:
-    """Reports whether merging the states of single updates gives the bits of updating one state."""
+def _merges_of(metric: Any) -> dict[str, Any]:
+    """Returns the merge of each state, if merging the states of single updates gives the bits of updating one state."""
     package = type(metric).update.__module__
-    if not package.startswith("torchmetrics.") or ".wrappers." in package or not metric._defaults:
-        return False
-    return all(_merge_of(metric, state) for state in metric._defaults)
+    if not package.startswith("torchmetrics.") or ".wrappers." in package:
+        return {}
+    merges = {state: _merge_of(metric, state) for state in metric._defaults}
+    return merges if all(merges.values()) else {}
 
 
 def copied(x: Any) -> Any:
@@ -47,7 +48,7 @@ class Metrics:
         self.by_name = {name: m for name, m in module.named_modules() if isinstance(m, package.Metric)}
         self._collections = [m for m in module.modules() if isinstance(m, package.MetricCollection)]
         self.parts = [*self.by_name.values(), *self._collections]
-        self._additive = {name for name, m in self.by_name.items() if _has_additive_states(m)}
+        self._merges = {name: _merges_of(m) for name, m in self.by_name.items()}
         self._is_inside = False  # whether a metric's method is running
 
     @contextlib.contextmanager
@@ -71,7 +72,7 @@ class Metrics:
             raise Undivided(f"its step calls self.{name}.{method}(): call that at the end of the epoch")
         metric = self.by_name[name]
         with replacing(self, _is_inside=True):
-            if name in self._additive:
+            if self._merges[name]:
                 with _emptied(metric):
                     value = own(*args, **kwargs)
                     events.append(("states", name, metric.metric_state, copied(value)))
@@ -83,7 +84,7 @@ class Metrics:
         """Makes an update that `recording` has noted."""
         metric = self.by_name[name]
         if kind == "states":
-            _add_states(metric, *fields)
+            _add_states(metric, self._merges[name], *fields)
             return
         for state, x in metric.metric_state.items():  # The metrics of a collection may share their states.
             setattr(metric, state, list(x) if isinstance(x, list) else copied(x))
@@ -104,11 +105,11 @@ def _without_effect(metric: Any, call: Callable[[], Any]) -> Any:
         before.restore()
 
 
-def _add_states(metric: Any, states: dict, value: Any) -> None:
-    for state in metric._defaults:
-        merge: Any = _merge_of(metric, state)
-        setattr(metric, state, merge(getattr(metric, state), states[state]))
-    metric._update_count += 1
-    metric._computed = None
+def _add_states(metric: Any, merges: dict[str, Callable], states: dict, value: Any) -> None:
+    fields = vars(metric)  # A module's `__setattr__` takes longer than the merge.
+    for state, merge in merges.items():
+        fields[state] = merge(fields[state], states[state])
+    fields["_update_count"] += 1
+    fields["_computed"] = None
     if value is not None:
-        metric._forward_cache = value
+        fields["_forward_cache"] = value
