@@ -125,6 +125,34 @@ func TestNativeRoundsOnlyTheMeansOfBundles(t *testing.T) {
 	}
 }
 
+func TestAggregateIsRoundedInEveryChunkBeforeClipping(t *testing.T) {
+	for _, bundle := range []int{1, 4} {
+		want, norm := plainStep(bundle), 0.0
+		for i, x := range want {
+			if isBFloat16(i) {
+				want[i] = float32(plainBFloat16(float64(x)))
+			}
+			norm = math.Hypot(norm, float64(want[i]))
+		}
+		for _, chunk := range []int{8, 32, 128} {
+			step := func(clip float64) []float32 {
+				r := newNativeRig(t, "00001122", false, func(s *job.Spec) {
+					s.Bundle, s.Chunk, s.Optimizer.Clip.Norm, s.RoundAggregate = bundle, chunk, clip, true
+				})
+				r.sessions[0].PullFloat32()
+				return r.step(nativeGradient)
+			}
+			if got := step(0); !slices.Equal(got, want) {
+				t.Errorf("bundles of %d with chunks of %d:\n got %v\nwant %v", bundle, chunk, got, want)
+			}
+			isThird := func(got, want float32) bool { return math.Abs(float64(3*got/want)-1) < 1e-6 }
+			if got := step(norm / 3); !slices.EqualFunc(got, want, isThird) {
+				t.Errorf("bundles of %d with chunks of %d, clipped:\n got %v\nwant a third of %v", bundle, chunk, got, want)
+			}
+		}
+	}
+}
+
 func TestNarrowChunksTravelAsBFloat16(t *testing.T) {
 	eachPublishing(t, func(t *testing.T, broadcast bool) {
 		r := newNativeRig(t, "00001122", broadcast, func(s *job.Spec) { s.Bundle, s.BundleParts = 4, 2 })

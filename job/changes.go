@@ -38,7 +38,7 @@ var changeable = map[string]effect{
 	"federated.fraction_evaluate": onTraining, "federated.min_evaluate_nodes": onTraining, "federated.min_available_nodes": onTraining,
 	"federated.max_delta": onTraining, "federated.max_examples": onTraining, "federated.config": onTraining, "federated.steered": onTraining,
 	"federated.local.lr": onTraining, "federated.local.schedule": onTraining, "federated.local.epochs": onTraining,
-	"secure_sum.roster": onTraining,
+	"secure_sum.roster": onTraining, "round_aggregate": onTraining,
 }
 
 // CanChange reports whether the field with the given path, as in the manual, may change when a job is resumed. If only

@@ -20,6 +20,12 @@ func (n EncodingName) ImpliedPull() EncodingName {
 	return F32
 }
 
+// CanRoundAggregate reports whether [Spec.RoundAggregate] has an effect on the job. The rule external sends the
+// aggregate to the workers, whose parameters return in its place.
+func (s *Spec) CanRoundAggregate() bool {
+	return s.Encoding.Push == Native && s.Optimizer.Rule != "external"
+}
+
 // WhyNotNative names what keeps the job from having the encoding native, or returns "" if it can have it.
 func (s *Spec) WhyNotNative() string {
 	const computes = ", whose workers compute with the float32 parameters"

@@ -41,3 +41,13 @@ func TestWhichJobsTakeNative(t *testing.T) {
 		}
 	}
 }
+
+func TestAmendedRoundingNeedsTheNewFormat(t *testing.T) {
+	for format, rounds := range map[int]bool{nativeFormat: true, standardFormat: false} {
+		rec := &Record{Format: format, Spec: Default()}
+		rec.Spec.RoundAggregate = rounds
+		if rec.ReadableBy(nativeFormat) {
+			t.Errorf("a server of 0.8.0 gets a record of format %d whose round_aggregate has become %t", format, rounds)
+		}
+	}
+}

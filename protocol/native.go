@@ -14,6 +14,8 @@ import (
 type Native struct {
 	Pushes bool // The means of bundles are rounded, and narrow chunks are pushed as bfloat16.
 	Pulls  bool // Narrow chunks are pulled as bfloat16.
+	// Aggregates says that the aggregate of all ranks is rounded too, so that a backup gets narrow chunks as bfloat16.
+	Aggregates bool
 
 	ranges *[]layout.Range // the bfloat16 parameters, in ascending ranges that do not touch; a pointer keeps Terms comparable
 }
@@ -45,6 +47,9 @@ func (n Native) Covers(r layout.Range) bool {
 // RoundsMean reports whether a bundle's mean of the parameters in r, which lie in one tensor, is rounded to bfloat16.
 func (n Native) RoundsMean(r layout.Range) bool { return n.Pushes && n.Covers(r) }
 
+// RoundsAggregate reports whether the aggregate of the parameters in r is rounded to bfloat16.
+func (n Native) RoundsAggregate(r layout.Range) bool { return n.Aggregates && n.Covers(r) }
+
 // PushesNarrow reports whether the encoding native lets chunk ci be pushed as bfloat16.
 func (t *Terms) PushesNarrow(ci int) bool {
 	return t.Native.Pushes && t.Native.Covers(t.Layout.Chunk(ci))
@@ -64,4 +69,12 @@ func (t *Terms) MeanEncodingOf(ci int) wire.Encoding {
 		return wire.BundleMeanBF16
 	}
 	return t.MeanEncoding()
+}
+
+// AggregateEncodingOf returns the encoding in which a backup gets the aggregate of chunk ci. It changes no value.
+func (t *Terms) AggregateEncodingOf(ci int) wire.Encoding {
+	if t.Native.RoundsAggregate(t.Layout.Chunk(ci)) {
+		return wire.BF16
+	}
+	return wire.F32
 }

@@ -121,7 +121,41 @@ func (s *Shard) Aggregate(h wire.Header) *wire.Message {
 	x := aggregateMemory.Get().(*[]float32)
 	s.timed(func() { *x = s.model.AppendAggregate((*x)[:0], s.in.of(h.Step), s.model.Scalars(h.Step), ci) })
 	h.Count = uint32(len(*x))
+	if s.cfg.AggregateEncodingOf(int(h.Chunk)) == wire.BF16 {
+		defer aggregateMemory.Put(x)
+		return narrowAggregate(h, *x)
+	}
 	return wire.NewMessage(h, wire.Bytes32(*x), func() { aggregateMemory.Put(x) })
+}
+
+// aggregateScratch returns memory for n values, and the function that returns it to the pool.
+func aggregateScratch(n int) (values []float32, release func()) {
+	x := aggregateMemory.Get().(*[]float32)
+	*x = slices.Grow((*x)[:0], n)[:n]
+	return *x, func() { aggregateMemory.Put(x) }
+}
+
+// narrowAggregate returns a message with the rounded values in bfloat16.
+func narrowAggregate(h wire.Header, values []float32) *wire.Message {
+	memory, release := aggregateScratch(len(values))
+	h.Encoding = wire.BF16
+	return wire.NewMessage(h, wire.BF16.Append(wire.Bytes32(memory)[:0], values, nil), release)
+}
+
+// widenAggregate releases a message of [narrowAggregate], and returns its values in float32.
+func widenAggregate(m *wire.Message) *wire.Message {
+	defer m.Release()
+	values, release := aggregateScratch(len(m.Tail) / 2)
+	wire.BF16.Decode(values, m.Tail, len(values), 0)
+	h := m.Header
+	h.Encoding = wire.F32
+	return wire.NewMessage(h, wire.Bytes32(values), release)
+}
+
+// fitsAggregate reports whether m has the encoding and the length of the aggregate of chunk ci.
+func (s *Shard) fitsAggregate(m *wire.Message, ci int) bool {
+	e := s.cfg.AggregateEncodingOf(int(m.Chunk))
+	return m.Encoding == e && len(m.Tail) == e.Bytes(s.model.AggregateLen(m.Step, ci), nil)
 }
 
 // HandleAggregate stages the aggregate m from [Shard.Aggregate], and commits what has waited for it. It takes ownership
@@ -129,9 +163,12 @@ func (s *Shard) Aggregate(h wire.Header) *wire.Message {
 func (s *Shard) HandleAggregate(m *wire.Message, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
 	ci, ok := s.awaitedAggregate(&m.Header)
-	if !ok || len(m.Tail) != 4*s.model.AggregateLen(m.Step, ci) {
+	if !ok || !s.fitsAggregate(m, ci) {
 		m.Release()
 		return s.outs
+	}
+	if m.Encoding == wire.BF16 {
+		m = widenAggregate(m)
 	}
 	t := m.Step
 	s.in.aggregates[ci] = chunkAggregate{aggregateHeld, m, wire.ViewFloat32s(m.Tail)}

@@ -27,3 +27,26 @@ func TestOnlyNarrowChunksTravelAsBFloat16(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupGetsARoundedAggregateAsBFloat16(t *testing.T) {
+	cfg := sgdJob(t, 2, 2)
+	cfg.Dense = true
+	cfg.Native = protocol.NewNative(cfg.Layout, []int{0})
+	cfg.Native.Aggregates = true
+	alone, primary, backup := newStory(t, cfg, 1).shards[0], newStory(t, cfg, 1), newStory(t, cfg, 1)
+	for rank := range 2 {
+		m := primary.firstPush(rank, asItIs)
+		alone.Handle(wire.NewMessage(m.h, m.payload, nil), 0)
+		primary.sendWithheld(m.h, m.payload)
+		backup.sendWithheld(m.h, nil)
+	}
+	sum := primary.shards[0].Aggregate(primary.shards[0].header(wire.Push))
+	if sum.Encoding != wire.BF16 || len(sum.Tail) != 2*cfg.Layout.ChunkLen {
+		t.Fatalf("the aggregate has %d bytes in %v", len(sum.Tail), sum.Encoding)
+	}
+	mislabelled := sum.Header
+	mislabelled.Encoding = wire.F32
+	backup.shards[0].HandleAggregate(wire.NewMessage(mislabelled, sum.Tail, nil), 0)
+	backup.shards[0].HandleAggregate(sum, 0)
+	sameBits(t, "the first chunk", backup.shards[0].model.Params(0, 1), alone.model.Params(0, 1))
+}

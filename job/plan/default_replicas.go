@@ -34,7 +34,7 @@ func (p *Pipeline) DefaultReplicas(besideWorkers bool) (machineBytes int64, whyN
 // replicaTraffic returns by what share aggregates raise the traffic on a server's link.
 func (p *Pipeline) replicaTraffic(besideWorkers bool) float64 {
 	_, pull := p.StepBytes()
-	aggregate := p.aggregateBytes(p.Layout.P)
+	aggregate := p.streamedBytes()
 	if !besideWorkers {
 		return float64(aggregate) / float64(p.pushedBytes())
 	}

@@ -87,6 +87,9 @@ func (p *Pipeline) encodings() string {
 	if p.BundleParts > 1 {
 		s += fmt.Sprintf("\na bundle is summed in %d parts, and each part of a divided bundle travels as one mean in f32", p.BundleParts)
 	}
+	if p.Native.Aggregates {
+		s += "\nthe aggregate of all ranks is rounded for bfloat16 parameters, before any clipping"
+	}
 	if e.Feedback() {
 		s += fmt.Sprintf("\neach rank's residual, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))
 	}

@@ -435,7 +435,13 @@ func (p *Pipeline) reproducible() []string {
 	}
 	sum := fmt.Sprintf("ranks (%d)", p.Ranks)
 	if s.HasBundles() {
-		sum += fmt.Sprintf(", bundle (%d), bundle_parts (%d), encoding (%s)", p.Bundle, max(1, p.BundleParts), s.Encoding.Push)
+		sum += fmt.Sprintf(", bundle (%d), bundle_parts (%d)", p.Bundle, max(1, p.BundleParts))
+	}
+	if s.HasBundles() || s.CanRoundAggregate() {
+		sum += fmt.Sprintf(", encoding (%s)", s.Encoding.Push)
+	}
+	if s.CanRoundAggregate() {
+		sum += fmt.Sprintf(", round_aggregate (%t)", s.RoundAggregate)
 	}
 	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on %s, batch, seed and chunk length (%d)", s.Numerics(), sum, p.Layout.ChunkLen),
 		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")

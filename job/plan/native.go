@@ -11,6 +11,9 @@ const bytesBF16 = 2
 
 // planNativePushes finds the narrow chunks of a job with the encoding native. Pulls stay float32 so far.
 func (p *Pipeline) planNativePushes(r *job.Record) error {
+	if err := checkRounding(r); err != nil {
+		return err
+	}
 	if !p.Spec.Encoding.IsNative() {
 		return nil
 	}
@@ -24,12 +27,23 @@ func (p *Pipeline) planNativePushes(r *job.Record) error {
 	p.Native = protocol.NewNative(p.Layout, r.BFloat16)
 	p.Native.Pushes = p.Spec.Encoding.Push == job.Native
 	p.Native.Pulls = false
+	p.Native.Aggregates = p.Spec.RoundAggregate && p.Spec.CanRoundAggregate()
 	for ci := range p.Layout.Chunks() {
 		if chunk := p.Layout.Chunk(ci); p.Native.Covers(chunk) {
 			p.narrow += int64(chunk.Len())
 		}
 	}
 	return nil
+}
+
+// checkRounding refuses a round_aggregate that has no effect. Validation cannot do so, because a launcher may still choose
+// the encoding. A job that began with rounding may change its encoding, which ends the rounding.
+func checkRounding(r *job.Record) error {
+	if !r.Spec.RoundAggregate || r.Spec.CanRoundAggregate() || r.Began != nil && r.Began.RoundAggregate {
+		return nil
+	}
+	return job.Problems{{Path: "round_aggregate", Text: fmt.Sprintf("needs the encoding native and a rule other than external, "+
+		"and the job has %s and %s: leave it out", r.Spec.Encoding.Push, r.Spec.Optimizer.Rule)}}
 }
 
 // planNativePulls lets workers pull narrow chunks as bfloat16 if the rounded copies fit the memory budget beside all
@@ -56,6 +70,16 @@ func (p *Pipeline) savedBytes() (push, pull int64) {
 		pull = saved
 	}
 	return push, pull
+}
+
+// streamedBytes returns the size of a step's aggregates on their way to the backups.
+func (p *Pipeline) streamedBytes() int64 {
+	whole := p.aggregateBytes(p.Layout.P)
+	if !p.Native.Aggregates {
+		return whole
+	}
+	saved, _ := p.savedBytes()
+	return whole - saved
 }
 
 // explainNative returns further lines about the job's encodings, or "" if neither is native.

@@ -48,3 +48,18 @@ func TestMalformedListOfBFloat16(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundingNeedsNativePushes(t *testing.T) {
+	for want, change := range map[string]func(*job.Spec){
+		"encoding (native), round_aggregate (true)": func(s *job.Spec) { s.Bundle, s.BundleParts = 0, 0 },
+		"the job has f32 and":                       func(s *job.Spec) { s.Encoding.Push = job.F32 },
+		"the job has native and external":           func(s *job.Spec) { s.Optimizer = job.Optimizer{Rule: "external"} },
+	} {
+		rec := nativeRecord(change)
+		rec.Spec.RoundAggregate = true
+		p, err := Compile(rec)
+		if err != nil && !strings.Contains(err.Error(), want) || err == nil && !strings.Contains(p.Explain(), want) {
+			t.Errorf("neither explain nor the error has %q: %v", want, err)
+		}
+	}
+}

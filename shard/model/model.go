@@ -39,7 +39,7 @@ type Config struct {
 	Shared    bool // keep a separate copy of the parameters as learners know them; see [Model.Shared]
 
 	BundleParts int             // see [protocol.Terms.BundleParts]
-	Native      protocol.Native // says which means of bundles are rounded
+	Native      protocol.Native // says which means of bundles and which aggregates are rounded
 }
 
 // Staged gives access to the ranks' contributions to one step. Chunk indexes are relative to the shard, and ro is an

@@ -30,6 +30,7 @@ func TestHandovers(t *testing.T) {
 		func(p *Plan) bool { return p.Near },
 		func(p *Plan) bool { return p.Bundle > 0 },
 		func(p *Plan) bool { return p.Push == job.Native },
+		func(p *Plan) bool { return p.Rounded },
 		func(p *Plan) bool { return p.RankState },
 		func(p *Plan) bool { return p.Rule == optim.External },
 		func(p *Plan) bool { return p.Closing.Sums },

@@ -26,6 +26,11 @@ func (p *Plan) drawNative(d *dice) {
 	}
 }
 
+// drawRounding lets most plans with the encoding native round their aggregates, which backups then get in bfloat16.
+func (p *Plan) drawRounding(d *dice) {
+	p.Rounded = p.Push == job.Native && d.chance(0.7) && p.record().Spec.CanRoundAggregate()
+}
+
 // roundMost rounds most gradients as a model with bfloat16 tensors does. The others must travel as float32.
 func (p *Plan) roundMost(k rng.Key, grad []float32) {
 	if k.WithString("rounded").Float64(0) < 0.8 {

@@ -45,6 +45,9 @@ func (c candidates) fit(rec *job.Record, m Machines, q *Description, warn func(s
 		encoding := rec.Spec.Encoding.Push
 		rec = c.ifRoom(rec, func(s *job.Spec) { s.Encoding.Pull = encoding })
 	}
+	if m.roundsAggregate(rec) && !q.names("round_aggregate") {
+		rec = c.ifKnown(rec, func(s *job.Spec) { s.RoundAggregate = true }, "keeps the aggregates for second replicas in float32", warn)
+	}
 	if rec.Spec.HasBundles() && !q.names("window") {
 		rec = c.withBundleWindow(rec, q)
 	}

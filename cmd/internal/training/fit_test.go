@@ -138,6 +138,51 @@ func TestRestartKeepsOrChangesFittedDefaults(t *testing.T) {
 	}
 }
 
+func TestWhichJobsRoundTheirAggregate(t *testing.T) {
+	for _, c := range []struct {
+		fields           string
+		machines, bundle int
+		want             bool
+	}{
+		{"", 4, 8, true}, {"", 2, 8, true}, {"", 3, 1, true}, {"", 2, 1, false},
+		{`"replicas":1,`, 3, 1, true}, {`"replicas":2,`, 2, 1, false},
+		{`"encoding":"native",`, 4, 8, true}, {`"encoding":"native",`, 1, 8, false}, {`"encoding":"bf16",`, 4, 8, false},
+		{`"round_aggregate":false,`, 4, 8, false}, {`"round_aggregate":true,`, 2, 1, true},
+		{`"optimizer":{"rule":"external"},`, 4, 8, false},
+	} {
+		for _, memory := range []int64{0, 8e9, 256e9} {
+			m := Machines{Count: c.machines, Processes: c.bundle, Bundle: c.bundle, Ranks: c.machines * c.bundle}
+			servers := fourServers(memory)
+			q, spec := largeScript(t, c.fields)
+			rec, warnings := fitted(servers, m, q, spec)
+			if got := rec.Spec.RoundAggregate; got != c.want || rec.ReadableBy(12) == c.want || warnings != "" {
+				t.Errorf("%+v with %d bytes: got %t, with the warnings %q", c, memory, got, warnings)
+			}
+		}
+	}
+}
+
+func TestRestartKeepsOrEndsTheRounding(t *testing.T) {
+	q, spec := largeScript(t, "")
+	servers := fourServers(256e9)
+	rec, _ := fitted(servers, fourMachines, q, spec)
+	for fields, want := range map[string]bool{"": true, `"replicas":1,`: true, `"round_aggregate":false,`: false, `"encoding":"f32",`: false} {
+		q, spec := largeScript(t, fields)
+		spec, _ = inheritRanks(spec, rec.Spec, q)
+		e, _, err := editOf(rec, spec, q.Job)
+		if err != nil {
+			t.Fatal(err)
+		}
+		amended, err := rec.Amend(rec.Spec.With(e.changes))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if p := servers.compile(amended); p == nil || p.Native.Aggregates != want {
+			t.Errorf("%s the job does not compile, or its rounding is not %t", fields, want)
+		}
+	}
+}
+
 func TestBundleParts(t *testing.T) {
 	for _, c := range []struct{ machines, processes, batches, want int }{
 		{4, 8, 3, 3}, {4, 1, 24, 3}, {4, 8, 4, 2}, {4, 8, 5, 5}, {8, 8, 6, 6},

@@ -138,6 +138,15 @@ func (m Machines) bundleParts() int {
 	return parts
 }
 
+// roundsAggregate reports whether a new job gets round_aggregate. That changes its bits, so it must depend neither on
+// the replicas nor on the memory. Two machines without bundles get no replicas, and keep the bits of float32.
+func (m Machines) roundsAggregate(rec *job.Record) bool {
+	if len(rec.BFloat16) == 0 || !rec.Spec.CanRoundAggregate() {
+		return false
+	}
+	return m.Count > 2 || m.Count == 2 && rec.Spec.HasBundles()
+}
+
 // warnOfUntimedCheckpoints warns if a new job lacks the checkpoint after five minutes that other jobs of --machines get.
 func (m Machines) warnOfUntimedCheckpoints(s *job.Spec, q *Description, warn func(string)) {
 	if m.Count == 0 || s.Kind().HasRounds() || s.CanCheckpointAnyStep() || q.namesCheckpoints() {

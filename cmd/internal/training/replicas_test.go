@@ -79,7 +79,9 @@ func TestDefaultReplicas(t *testing.T) {
 		{float32s, "fewer than three", 2, 2, 256e9, 0},
 		{float32s, "that does not train", 4, 2, 256e9, 0},
 		{float32s, "of memory", 4, 4, 24e9, 0},
-		{"", "add 17 % to a link's traffic", 4, 4, 256e9, 0},
+		{"", "send aggregates: 2.0 GB", 4, 4, 256e9, 3 * time.Second},
+		{`"bundle":1,"optimizer":{"rule":"adamw","clip":1},`, "send aggregates: 2.0 GB", 3, 3, 256e9, 3 * time.Second},
+		{`"round_aggregate":false,`, "add 17 % to a link's traffic", 4, 4, 256e9, 0},
 		{float32s + `"optimizer":{"rule":"external"},`, "optimizer's state", 4, 4, 256e9, 0},
 		{float32s + `"staleness":1,`, "every push", 4, 4, 256e9, 0},
 	} {
@@ -97,6 +99,23 @@ func TestDefaultReplicas(t *testing.T) {
 		spec.Ranks = rec.Spec.Ranks
 		if e, kept, err := editOf(rec, spec, q.Job); err != nil || len(e.changes)+len(kept) > 0 {
 			t.Errorf("%+v: the same script changes %v, and keeps %v: %v", c, e.changes, kept, err)
+		}
+	}
+}
+
+func TestDefaultReplicasBesideAnOlderServer(t *testing.T) {
+	for _, c := range []struct {
+		fields string
+		format int
+		want   bool
+	}{{`"encoding":"f32",`, 12, true}, {`"encoding":"f32",`, 11, false}, {"", 12, false}} {
+		servers, m := fourServers(256e9), fourMachines
+		servers[2].Format, m.Servers = c.format, 4
+		q, spec := largeScript(t, c.fields)
+		rec, _ := fitted(servers, m, q, spec)
+		rec = servers.withDefaultReplicas(rec, m, q)
+		if rec.Spec.HasBackups() != c.want || rec.Spec.RoundAggregate || !rec.ReadableBy(c.format) {
+			t.Errorf("%+v: the job has replicas %d and round_aggregate %t", c, rec.Spec.Replicas, rec.Spec.RoundAggregate)
 		}
 	}
 }

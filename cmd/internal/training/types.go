@@ -59,7 +59,9 @@ func (l *loop) converted(ctx context.Context, q *convertedRequest) error {
 // pullFloat32 switches the worker to unrounded parameters, and says why and what to do.
 func (l *loop) pullFloat32(ctx context.Context, why, remedy string) error {
 	effect := "this worker pulls float32, which is slower"
-	if l.record.Spec.HasBundles() && l.pipe.Native.Pushes {
+	if l.pipe.Native.Aggregates {
+		effect += ", and the mean gradient is still rounded"
+	} else if l.record.Spec.HasBundles() && l.pipe.Native.Pushes {
 		effect += ", and the mean gradient of a bundle is still rounded"
 	}
 	l.Conn.Warn(fmt.Sprintf(`job %q sends parameters as bfloat16, and %s, so %s: %s, or pass settings={"encoding": "f32"}`,
