@@ -1,10 +1,11 @@
 // Command rewards shows the functions that judge rewards and policies, on a small Markov
 // decision process: STARC, EPIC, SharpeRatio@k and Pareto regret. It also runs an actor-critic with rare switches there,
-// and two learners for adversarial losses.
+// and learners for adversarial losses, a Markov game, a long corridor and changing contexts.
 package main
 
 import (
 	"fmt"
+	"log"
 	"slices"
 
 	"tributary/objective/rl"
@@ -57,4 +58,16 @@ func main() {
 		fmt.Printf("Adversarial losses, %s: regret per episode in the first quarter of %d episodes %.3f, in the last %.3f\n",
 			regulariser, adversarialEpisodes, regret[0], regret[3])
 	}
+	gap, err := learnEquilibrium(400, 1)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("Markov game: gap from an equilibrium in the first quarter of 400 episodes %.3f, in the last %.3f\n", gap[0], gap[3])
+	for _, bonus := range []float64{1, 0} {
+		value, switches := learnCorridor(bonus, 4000, 1)
+		fmt.Printf("Low switching, bonus %g: value in the first quarter of 4000 episodes %.3f, in the last %.3f; switches in each quarter %d\n",
+			bonus, value[0], value[3], switches)
+	}
+	regret := learnContexts(1000, 1)
+	fmt.Printf("Changing contexts: regret per episode in the first quarter of 1000 episodes %.3f, in the last %.3f\n", regret[0], regret[3])
 }
