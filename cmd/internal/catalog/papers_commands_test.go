@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -63,6 +64,17 @@ func (o outcome) check(expect string) error {
 	return fmt.Errorf("got %v, want %s", got, expect)
 }
 
+// checkUnchanged returns an error unless the row states a reason exactly if it has the default job's digest.
+func (o outcome) checkUnchanged(defaultDigest, reason string) error {
+	switch unchanged := o.Digest == defaultDigest; {
+	case unchanged && reason == "":
+		return errors.New("the model equals the default job's: choose settings with which the method acts, or give the reason in `unchanged`")
+	case !unchanged && reason != "":
+		return errors.New("the model differs from the default job's: remove the row from `unchanged`")
+	}
+	return nil
+}
+
 // runCommand runs a command in dir, and returns its output.
 func runCommand(t *testing.T, dir, command string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
@@ -117,6 +129,10 @@ func TestPapersCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defaultDigest := runAsReader(t, root, "tributary up", paperFile{}).Digest
+	if defaultDigest == "" {
+		t.Fatal("the default job reports no digest")
+	}
 	all, outcomes := registries(), map[string]outcome{} // Several rows have the same command.
 	for _, s := range readSections(t) {
 		rows, err := s.rows(all[s.Kind])
@@ -140,10 +156,21 @@ func TestPapersCommands(t *testing.T) {
 				if err := o.check(s.expectation(r)); err != nil {
 					t.Error(err)
 				}
+				if err := o.checkUnchanged(defaultDigest, s.Unchanged[r.key()]); err != nil {
+					t.Error(err)
+				}
 				if off := s.Switches[r.key()]; off != "" && runAsReader(t, root, r.Command+" "+off, s.file(r)).Digest == o.Digest {
 					t.Errorf("the command does not reach its switch: the model is the same with %s", off)
 				}
 			})
+		}
+	}
+}
+
+func TestDefaultDigestNeedsAReason(t *testing.T) {
+	for row, valid := range map[[2]string]bool{{"default", ""}: false, {"default", "why"}: true, {"other", ""}: true, {"other", "why"}: false} {
+		if err := (outcome{Digest: row[0]}).checkUnchanged("default", row[1]); (err == nil) != valid {
+			t.Errorf("digest and reason %q: %v", row, err)
 		}
 	}
 }

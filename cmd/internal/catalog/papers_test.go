@@ -51,7 +51,7 @@ type paperSection struct {
 	Kind, Command, Input, Expect                   string
 	Full                                           []string
 	Simplified, Commands, Settings, Sources, Takes map[string]string
-	Expects, Switches                              map[string]string
+	Expects, Switches, Unchanged                   map[string]string
 	Files                                          []paperFile
 	Others                                         []paperRow
 }
@@ -92,7 +92,7 @@ func (s *paperSection) checkRunnable(rows []paperRow) error {
 			return fmt.Errorf("%s: %s must be listed in files exactly if its command has FILE", s.Kind, r.key())
 		}
 	}
-	for _, names := range []map[string]string{s.Expects, s.Switches} {
+	for _, names := range []map[string]string{s.Expects, s.Switches, s.Unchanged} {
 		for name := range names {
 			if !slices.ContainsFunc(rows, func(r paperRow) bool { return r.key() == name }) {
 				return fmt.Errorf("%s: %s has a check but no row", s.Kind, name)

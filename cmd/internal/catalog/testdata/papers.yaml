@@ -11,6 +11,7 @@
 #   of the run's summary.json, or else the number that this text labels in the output, where … stands for any text.
 #   "status 0, because REASON" expects nothing more.
 # * `switches` are settings that turn a method's switch or later phase off. They must change the model.
+# * `unchanged` says why a row has the model of the default job, `tributary up`. All other rows must have another digest.
 # * `files` say what FILE stands for.
 
 - kind: update rule
@@ -63,6 +64,7 @@
   switches:
     delayed_nesterov: --set optimizer.hyper.momentum=0
     swats: --set optimizer.hyper.switch_eps=0 --set optimizer.hyper.switch_rel=0
+  unchanged: {adamw: it is the default rule}
   sources:
     mime_lite: Karimireddy et al., arXiv:2008.03606
     sgd: Robbins and Monro, 1951; as in torch/optim/sgd.py
@@ -114,10 +116,12 @@
     paretoda: only the linear program; ParetoDA below has the target loss and its refinement
   settings:
     bulyan: --set ranks=7
+    centered_clipping: --set aggregate.hyper.tau=0.5
     config_pair: --set ranks=2
     fedbuff: --set federated.latency.median=10s --set federated.latency.spread=0.5
     krum: --set ranks=5
     multi_krum: --set ranks=5
+    norm_clipping: --set aggregate.hyper.c=0.5
   commands:
     fedbuff: tributary simulate examples/federated/digits.yaml --set strategy=FedBuff
     fednova: tributary simulate examples/federated/digits.yaml --set strategy=FedNova
@@ -125,6 +129,7 @@
   switches:
     fedbuff: --set aggregate.hyper.power=0
     igb: --set aggregate.hyper.base_steps=1000000
+  unchanged: {mean: it is the default rule}
   takes: {fednova: data file, qffl: data file}
   expects:
     IGBv2: held-out losses <= 0.05
@@ -186,6 +191,7 @@
     aqc: --set model.kind=softmax --set 'data.only=[5,6,7,8,9]' --set objective.past=FILE --set objective.hyper.lambda=10
     cdan: --set objective.hyper.reversal_steps=100
     cfg_diffusion: --set data.name=circle
+    comp_sum: --set objective.hyper.tau=1.7
     correctness_aware: --set objective.hyper.copies=true --set model.init=FILE --set optimizer.hyper.weight_decay=0
     ctr_welfare: --set data.name=auctions
     ensloss: --set data.name=reviews
@@ -332,6 +338,9 @@
     Pareto regret: of UCB <= 0.2
     Actor-critic with rare switches: status 0, because TestRegretFallsWithFewSwitches bounds the regrets that it prints
     Log-barrier FTRL for adversarial MDPs: log barrier…in the last <= 0.15
+    Equilibria of Markov games: Markov game…in the last <= 0.01
+    Low-switching policy gradient: Low switching, bonus 1…in the last >= 0.99
+    OMG-CMDP!: Changing contexts…in the last <= 0.06
   others:
     - {name: A3C, source: "Mnih et al., arXiv:1602.01783", command: tributary up --set world=cartpole --set objective=a2c --set staleness=-1,
        takes: "PyTorch, built-in problem"}
@@ -352,10 +361,15 @@
     - {name: Log-barrier FTRL for adversarial MDPs, source: "Dai, Luo, Wei and Zimmert, ICML 2023, arXiv:2301.12942", command: go run ./examples/rewards,
        simplified: "algorithms 1 and 2, from the authors' talks; the one without a simulator is missing. Exact expectations in place of simulated episodes, and γ = 1/K,
          are our reading. The plain estimate, its negative part, and the bonus's second term and factor 1 + 1/H are recalled"}
-    - {name: Equilibria of Markov games, source: "Xiong, Liu, Wang and Yang, ICLR 2024", absent: its formulas could not be read}
-    - {name: Low-switching policy gradient, source: "Li, Wang, Cheng and Yang, ICML 2023, arXiv:2306.09554",
-       absent: "its formulas could not be read; `lpo_drift` is a namesake from another paper"}
-    - {name: OMG-CMDP!, source: "Levy, Cohen, Cassel and Mansour, ICML 2023", absent: its formulas could not be read}
+    - {name: Equilibria of Markov games, source: "Xiong, Liu, Wang and Yang, ICLR 2024", command: go run ./examples/rewards,
+       simplified: "our own reading of the abstract, which claims none of the paper's bounds. The regulariser is recalled. The finite class of models,
+         the linear program for a coarse correlated equilibrium, and η are ours. The version without a model, and Nash and correlated equilibria, are missing"}
+    - {name: Low-switching policy gradient, source: "Li, Wang, Cheng and Yang, ICML 2023, arXiv:2306.09554", command: go run ./examples/rewards,
+       simplified: "our own reading of the abstract, which claims none of the paper's bounds. The rule for keeping a sample is recalled. The constants,
+         the critic and the restriction to tables are ours, so the paper's non-linear functions are missing; `lpo_drift` is a namesake from another paper"}
+    - {name: OMG-CMDP!, source: "Levy, Cohen, Cassel and Mansour, ICML 2023", command: go run ./examples/rewards,
+       simplified: "our own reading of the abstract, which claims none of the paper's bounds. The convex program, which is the main formula, is recalled.
+         Its solver, the oracles for tables and γ are ours"}
     - {name: Adversarial linear MDPs, source: "Liu, Wei and Zimmert, ICLR 2024, arXiv:2310.11550", absent: its formulas could not be read}
 
 - kind: preferences
