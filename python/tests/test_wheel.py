@@ -105,7 +105,8 @@ class Wheel(unittest.TestCase):
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
         extras = ('torch>=1.13; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
                   'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"')
-        self.assertEqual(requires.strip(), str(["numpy", *extras]))
+        dev = "tributary-ps[torch,processes,hf,lightning] datasets pyarrow distributed pytest>=9 flake8 mypy ruff".split()
+        self.assertEqual(requires.strip(), str(["numpy", *extras, *(f'{name}; extra == "dev"' for name in dev)]))
 
     @long
     def test_from_a_clone(self):
