@@ -80,18 +80,32 @@ func (m *measurements) system() string {
 	return fmt.Sprintf("%s\n%s\n", t, load)
 }
 
+// withCopyToGPU returns a speed relative to DDP after each step has also copied the parameters to the GPU. The times are
+// calculated in the section "Models in bfloat16" of benchmarks.md.
+func withCopyToGPU(speed float64) float64 {
+	const ddpSeconds, copySeconds = 1.1, 0.16
+	return ddpSeconds / (ddpSeconds/speed + copySeconds)
+}
+
 func (m *measurements) headline() string {
 	t := newTable(2, "setting", "baseline, over gloo", "speed, baseline = 1")
 	add := func(setting, row, ours, baseline, baselineWhat string) {
 		t.add(setting+"; "+m.model(row), baselineWhat, m.values(row, baseline+" step").over(m.values(row, ours+" step")))
 	}
-	add("bfloat16 on 4 machines of 2 processes", "machines:bf16:default", "bf16:default", "ddp", "DDP")
-	add("the same with an optimizer that runs in the workers", "machines:bf16:default", "bf16:external", "ddp", "DDP")
+	const bf16 = "machines:bf16:default"
+	speed := m.values(bf16, "ddp step").over(m.values(bf16, "bf16:default step"))
+	t.add("bfloat16 on 4 machines of 2 processes; "+m.model(bf16), "DDP",
+		fmt.Sprintf("%s; [calculated](docs/benchmarks.md#models-in-bfloat16) with the copy to the GPU, %.2f", speed, withCopyToGPU(speed.median())))
+	add("the same with an optimizer that runs in the workers", bf16, "bf16:external", "ddp", "DDP")
 	add("float32 on 4 machines of one process", "machines:overlap", "overlap", "ddp", "DDP")
 	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with the defaults; %s", m.setting("losses", "period")/60, m.model("losses")),
 		"DDP without failures", m.keptSpeed("spot:default"))
 	t.add("the same with one replica, the default in bfloat16", "DDP without failures", m.keptSpeed("spot:one-replica"))
-	t.add("the same with two replicas and `--bundle 3`", "DDP without failures", m.keptSpeed("spot:bundle"))
+	var runs []string
+	for _, script := range []string{"trainer", "lightning", "loop"} {
+		runs = append(runs, m.values("whole-run", script+":ddp run").over(m.values("whole-run", script+":ours run")).String())
+	}
+	t.add("a whole run with divided evaluation, on one machine: `Trainer`; Lightning; own loop", "DDP", strings.Join(runs, "; "))
 	add("DiLoCo between two sites", "links:diloco", "diloco", "local-sgd", "local SGD")
 	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s, and [PCCL](docs/benchmarks.md#against-pccl) 0.87.\n", t, m.keptSpeed(fairTorchrun))
 }
