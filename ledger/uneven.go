@@ -77,8 +77,9 @@ func (s *State) recordCheckpoint(d *Decision) {
 		keep = len(s.Cuts) + 1
 	}
 	id := CheckpointID{d.Timeline, d.Step}
-	regular := slices.DeleteFunc(slices.Clone(s.Cuts), func(c CheckpointID) bool { return c == s.Extra.Cut })
-	s.Cuts = last(regular, id, keep)
+	before := s.Cuts
+	s.Cuts = last(slices.DeleteFunc(slices.Clone(before), s.isTemporary), id, keep)
+	s.keepFallback(d.Fallback, before)
 	s.SavedAt = d.Time
 	s.Extra = ExtraCheckpoint{}
 	if d.Extra {

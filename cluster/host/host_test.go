@@ -166,3 +166,31 @@ func TestAudit(t *testing.T) {
 		t.Error("it stays awake")
 	}
 }
+
+// Exactly one further server copies a part that two have, if the job wants that, the checkpoint is recorded, and the disk
+// has room.
+func TestThirdCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*scene)
+		want   int
+	}{
+		"recorded":     {func(*scene) {}, 1},
+		"another job":  {func(s *scene) { s.cfg.ThirdCopy = false }, 0},
+		"not recorded": {func(s *scene) { s.led.Cuts = nil }, 0},
+		"a full disk":  {func(s *scene) { s.SetLowDisk(true) }, 0},
+	} {
+		file, fetches := roster.File{Part: part, Seal: 7}, 0
+		for _, me := range []string{"a", "d", "e"} {
+			s := newScene(t, me, map[string]roster.Files{"a": nil, "b": {file}, "c": {file}, "d": nil, "e": nil})
+			s.cfg.ThirdCopy = true
+			s.pass(tick)
+			s.led.Placement = s.Placement()
+			c.change(s)
+			s.pass(time.Second)
+			fetches += len(s.took(Fetch))
+		}
+		if fetches != c.want {
+			t.Errorf("%s: %d servers fetch the part, want %d", name, fetches, c.want)
+		}
+	}
+}

@@ -31,7 +31,7 @@ func (h *Host) observe(b *roster.Beat) (first bool) {
 	if !wasAlive || (was.Trouble == "") != (is.Trouble == "") {
 		h.wanted.outdated = true // This waits for the next look, because many servers may start together.
 	}
-	if (was.Flags^is.Flags)&(roster.Leaving|roster.Unfit|roster.Departs) != 0 {
+	if (was.Flags^is.Flags)&(roster.Leaving|roster.Unfit|roster.Departs|roster.LowDisk) != 0 {
 		h.examineAllNow()
 	}
 	if !slices.Equal(is.Files, was.Files) {

@@ -50,6 +50,7 @@ func (w *world) replace(o *coord.Out) uint64 {
 	w.auditCommands(d)
 	w.audit.followPairs(d)
 	w.countMoves(d)
+	w.aimPowerCut(d)
 	w.countFailovers(d)
 	a.revision++
 	a.record, a.written = o.Tail, a.revision

@@ -69,6 +69,8 @@ type Counts struct {
 	Retrained      uint64 `json:"retrained"` // updates that a site delivered after failures
 	Twins          uint64 `json:"twins"`     // checkpoints that were compared with an independent recomputation
 	Cuts           uint64 `json:"cuts"`
+	PowerCuts      uint64 `json:"power_cuts"` // of two servers together
+	FellBack       uint64 `json:"fell_back"`  // timelines that started from the fallback of a lost checkpoint
 	TimedCuts      uint64 `json:"timed_cuts"` // checkpoints at a step that the coordinator named
 	ExtraCuts      uint64 `json:"extra_cuts"`
 	Stops          uint64 `json:"stops"`

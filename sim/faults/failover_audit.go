@@ -112,6 +112,9 @@ func (s *server) auditSurvivors(c *coord.Coordinator, d *ledger.Decision) {
 	if w.now < s.deaf+time.Second { // A coordinator that was just cut off rightly believes that all servers failed.
 		return
 	}
+	if w.audit.fallsBack(d) { // The replicas have not got their state.
+		return
+	}
 	for k := range led.Owners {
 		if backup, _ := led.Backup(k); !w.keepsState(k, led.Owner(k)) && !w.keepsState(k, backup) {
 			w.counts.BothLost++

@@ -18,6 +18,7 @@ func (p Plan) withoutFaults() Plan {
 	p.Late, p.Stop, p.Resume, p.Old, p.Moves = 0, 0, false, false, Moves{}
 	p.Tables.Memory, p.Operator, p.Followers = 0, Operator{}, Followers{}
 	p.timed = timedCheckpoints{}
+	p.third.step = 0
 	p.Study = Study{Steered: p.Study.Steered}
 	p.Faults = Faults{MinDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	p.Backups = Backups{Failover: p.Backups.Failover}

@@ -50,7 +50,8 @@ func (a *audit) timedCheckpoint(d *ledger.Decision) {
 	after := led
 	after.Apply(d)
 	for _, id := range led.Cuts {
-		if slices.Contains(after.Cuts, id) == (id == led.Extra.Cut) {
+		regular := id != led.Extra.Cut && (id != led.Fallback.Cut || !led.Fallback.Displaced)
+		if slices.Contains(after.Cuts, id) != (regular || d.Fallback != nil && id == *d.Fallback) {
 			w.fail("the extra checkpoint at step %d changes the retained ones from %v to %v", d.Step, led.Cuts, after.Cuts)
 		}
 	}

@@ -59,3 +59,18 @@ func (p *placement) noOther(than string, now time.Duration) bool {
 		return s.Node != than && !s.Is(roster.Leaving|roster.Unfit|roster.Departs) && now-s.Heard < copyPatience && !p.lost(s.Node, now)
 	})
 }
+
+// hasCopies reports whether at least n live servers have each part of the recorded checkpoint id.
+func (p *placement) hasCopies(id ledger.CheckpointID, n int, now time.Duration) bool {
+	for k := range p.led.Parts(id, p.cfg.Shards) {
+		if len(p.holdersOf(id, k, now)) < n {
+			return false
+		}
+	}
+	return true
+}
+
+// anyServer reports whether the latest heartbeat of a live server has flag f.
+func (p *placement) anyServer(f roster.Flag, now time.Duration) bool {
+	return slices.ContainsFunc(p.servers.All(), func(s *roster.Server) bool { return s.Alive(now) && s.Is(f) })
+}

@@ -87,17 +87,21 @@ func (r *recovery) rollbackObstacle() string {
 }
 
 // dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when all of a
-// shard's servers restarted or were lost (with their in-memory state), when the base checkpoint is damaged, when a stopped job
-// resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
+// shard's servers restarted or were lost (with their in-memory state), when the base checkpoint is damaged or lost, when a
+// stopped job resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
 // usable.
 func (r *recovery) dueTimeline(now time.Duration) *ledger.Decision {
 	r.stop.reviewDiscard()
 	resumes := r.resume && (r.from != nil || !r.stop.saving()) // A stop must first save its steps.
 	needed := r.damaged[r.led.Base] != "" || resumes || r.stop.back || r.placement.broken(now) || r.placement.moveDue(now)
-	if !needed {
+	fallback, fallsBack := r.dueFallback(now)
+	if !needed && !fallsBack {
 		return nil
 	}
 	from, ok := r.newestWhole()
+	if fallsBack {
+		from, ok = fallback, true
+	}
 	if r.from != nil {
 		from, ok = *r.from, true
 	}

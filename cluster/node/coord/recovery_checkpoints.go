@@ -3,6 +3,7 @@ package coord
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"tributary/internal/shell"
 	"tributary/ledger"
@@ -23,6 +24,23 @@ func (r *recovery) newestWhole() (from ledger.CheckpointID, ok bool) {
 		return ledger.CheckpointID{}, false
 	}
 	return checkpoints[len(checkpoints)-1], true
+}
+
+// dueFallback returns the [ledger.Fallback], and reports whether the job should continue from it: the workers are there,
+// and a shard has waited for timeouts.replace for a checkpoint of which some part is on no live server.
+func (r *recovery) dueFallback(now time.Duration) (ledger.CheckpointID, bool) {
+	led := &r.led
+	id, has := led.FallbackOfNewest()
+	if !has || led.Base != led.Newest() || r.cfg.Replace == 0 || !r.stop.trains() {
+		return id, false
+	}
+	k := r.shards.firstAtDisk()
+	if k < 0 || r.shards.allRun() || now-r.shards.all[k].diskAt <= r.cfg.Replace || r.rollbackObstacle() != "" {
+		return id, false
+	}
+	fromSeed := id == ledger.CheckpointID{} && !r.cfg.First
+	readable := r.damaged[id] == "" && (fromSeed || r.placement.hasCopies(id, 1, now))
+	return id, readable && !r.placement.catchesUp(now) && !r.placement.hasCopies(led.Base, 1, now)
 }
 
 // FromStart is the value of --from that resumes a job from its initial parameters instead of a checkpoint's step.

@@ -32,6 +32,7 @@ type timedTimeline struct {
 	regularFrom uint64        // Once that time has passed, checkpoints from this step on are regular. Before, it is 0.
 	extraAt     time.Duration // the time from which the wait for an extra checkpoint counts
 	begun       stepAt        // the latest checkpoint that a shard has begun to write
+	third       thirdCopies
 }
 
 // reset starts the clocks of a new timeline or a new coordinator.
@@ -51,6 +52,7 @@ func (tc *timedCheckpoints) restartClocks() {
 // applyCheckpoint begins the wait for the checkpoint after the one that d records.
 func (tc *timedCheckpoints) applyCheckpoint(d *ledger.Decision) {
 	tc.restartClocks()
+	tc.awaitThirdCopies()
 	tc.misses = 0
 	switch {
 	case d.Step == tc.begun.step:
@@ -68,6 +70,7 @@ func (tc *timedCheckpoints) applyCheckpoint(d *ledger.Decision) {
 
 // tick requests a checkpoint if one is due. It reports whether it has named a new step.
 func (tc *timedCheckpoints) tick(now time.Duration) bool {
+	tc.observeThirdCopies(now)
 	if tc.cfg.SaveAfter == 0 && tc.cfg.ExtraAfter == 0 || !tc.stop.trains() {
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 
 // extraInterval returns the time from one checkpoint to the next extra one.
 func (tc *timedCheckpoints) extraInterval() time.Duration {
-	return max(tc.cfg.ExtraAfter, protocol.ExtraCheckpointFactor*tc.took)
+	return max(tc.cfg.ExtraAfter, protocol.ExtraCheckpointFactor*(tc.took+tc.third.took))
 }
 
 // extraDue reports whether the job should take an extra checkpoint now.
@@ -65,6 +65,7 @@ func (tc *timedCheckpoints) dueCheckpoint(saved []ledger.CheckpointID, now time.
 	if d == nil {
 		return nil
 	}
+	d.Fallback = tc.fallbackFor(d.Step, now)
 	if tc.cfg.Clock != nil {
 		d.Time = tc.cfg.Clock().Unix()
 	}

@@ -34,6 +34,8 @@ type Place struct {
 	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.
 	Led     string `json:"led,omitempty"`     // a file that a script creates when it leads
 	Log     string `json:"log,omitempty"`     // the file for the logs of connections
+	// ThirdCopy becomes [job.Record.ThirdCopy].
+	ThirdCopy bool `json:"third_copy,omitempty"`
 	// NATS is the value of TRIBUTARY_NATS that the launcher has set, and BrokersFile has the current one.
 	NATS        string `json:"nats,omitempty"`
 	BrokersFile string `json:"brokers_file,omitempty"`

@@ -106,6 +106,7 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
 	rec.Folder = q.ScriptFolder
 	rec.Spec = s.withStepTimeout(rec.Spec)
+	rec.ThirdCopy = s.Machines.ThirdCopy
 	rec.LaunchRanks = max(0, q.LaunchRanks)
 	rec.BFloat16 = q.bfloat16In(rec)
 	servers, err := serversFor(ctx, auth, rec.Spec)
