@@ -15,8 +15,14 @@ type Tensor struct {
 	Shape []int
 }
 
-// typeBytes has the size of an element of each type that this package reads or writes.
+// typeBytes has the size of an element of each type that this package reads.
 var typeBytes = map[string]int{"I64": 8, "F64": 8, "F32": 4, "F16": 2, "BF16": 2}
+
+// writtenTypeBytes is like typeBytes for the types that this package only writes.
+var writtenTypeBytes = map[string]int{"I32": 4, "I16": 2, "I8": 1, "U8": 1, "BOOL": 1}
+
+// ElementBytes returns the size of one element of the tensor, or 0 if its type is unknown.
+func (t Tensor) ElementBytes() int { return max(typeBytes[t.Type], writtenTypeBytes[t.Type]) }
 
 // SafetensorsHeaderOf returns the start of a safetensors file in which the data of the tensors follow in order, and the
 // size of those data.
@@ -28,7 +34,7 @@ func SafetensorsHeaderOf(tensors []Tensor, meta map[string]string) (head []byte,
 			return nil, 0, fmt.Errorf("safetensors: two tensors have the name %q", t.Name)
 		}
 		seen[t.Name] = true
-		h.add(t.Name, t.Type, typeBytes[t.Type], t.Shape)
+		h.add(t.Name, t.Type, t.ElementBytes(), t.Shape)
 	}
 	head, err = h.encode(meta)
 	return head, int64(h.size), err

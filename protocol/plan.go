@@ -56,6 +56,7 @@ type Plan struct {
 	PushBytes      int64 // bytes that one rank pushes in a step
 	PullBytes      int64 // bytes that one worker receives in a step
 	ShardBytes     int64 // estimated memory that all shards need together
+	WorkerBytes    int64 // estimated memory that one worker needs beside a server on its machine
 	StateBytes     int64 // the part of ShardBytes for states whose length the job's record shows
 	ChunkSaveBytes int64 // limit on the bytes of one chunk in a checkpoint
 	InflowBytes    int64 // limit on the bytes that wait for a shard, for each chunk in a rank's window
@@ -92,6 +93,14 @@ func (p *Plan) Holds(held, shards int) int64 { return p.ShardBytes / int64(shard
 
 // Takes estimates the memory, in bytes, of a server process that owns held of the job's shards and nothing else.
 func (p *Plan) Takes(held, shards int) int64 { return ProcessBytes(p.Holds(held, shards)) }
+
+// WorkersBytes estimates the memory of the workers on one of the given number of machines that run the job's workers.
+func (p *Plan) WorkersBytes(machines int) int64 {
+	if machines <= 0 {
+		return 0
+	}
+	return int64((p.Workers+machines-1)/machines) * p.WorkerBytes
+}
 
 // An extra checkpoint follows the previous checkpoint after ExtraCheckpointFactor times its duration, and after
 // ExtraCheckpointWait at the earliest.

@@ -51,7 +51,7 @@ func (s *Shard) standstill() wire.Standstill {
 		return wire.Standstill{}
 	}
 	saves := q.isSaving(v) || q.saving[ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}]
-	return wire.Standstill{Reached: s.isAt(v) && !saves, Bytes: q.size() + s.StateBytes()}
+	return wire.Standstill{Reached: s.isAt(v) && !saves, Bytes: q.size() + s.StateBytes() + rawBytes(q.constants)}
 }
 
 // reportStandstill tells the coordinator at once if version v, which a chunk has just reached, allows a handover.
@@ -73,5 +73,5 @@ func (s *Shard) Sections(v uint64) (sections []snapshot.Section) {
 		sections = s.model.ViewChunk(sections, ci, v)
 	}
 	s.states.addTo(c)
-	return slices.Concat(s.model.AppendWhole(sections, v), c.pieces, c.rest)
+	return slices.Concat(s.model.AppendWhole(sections, v), c.pieces, c.rest, s.checkpoints.constants)
 }

@@ -16,7 +16,7 @@ const Applied = "applied"
 // F64 and Raw is set.
 type Section struct {
 	// Name is "params", "slot/<slot>", "tensor/<tensor>/<slot>",
-	// "model/<slot>", "rank/<rank>", "applied" or the name of a [StatePiece].
+	// "model/<slot>", "rank/<rank>", "applied", a [ConstantName] or the name of a [StatePiece].
 	Name string
 	layout.Range
 	F32 []float32

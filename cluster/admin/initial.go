@@ -38,8 +38,9 @@ type First struct {
 	Slots []string
 	// Sections are the optimizer state of rows, columns, tensors and the model. Every shard gets all of them.
 	Sections []snapshot.Section
-	// Rows, if set, passes add the sections with the initial rows of a chunk, from [table.Table.InitialSections]. It is
-	// called twice for each chunk, by several goroutines. RowBytes is about their total size, for progress reports.
+	// Rows, if set, passes add the sections with the initial rows of a chunk, from [table.Table.InitialSections], and its
+	// constant sections. It is called twice for each chunk, by several goroutines. RowBytes is about their total size,
+	// for progress reports.
 	Rows     func(chunk int, add func(*snapshot.Section) error) error
 	RowBytes int64
 	// Ask sends requests to servers. [NATSRequester] returns a suitable function.
@@ -102,7 +103,7 @@ func (s *sending) digest(ctx context.Context) (string, error) {
 			h.Write([]byte(section.Name))
 			h.Write(section.Raw)
 			done += int64(len(section.Raw))
-			s.report(fmt.Sprintf("checking the initial rows of job %q: %s", s.rec.Name, measure.FormatProgress(min(done, s.bytes()), s.bytes())))
+			s.report(fmt.Sprintf("checking the initial values of job %q: %s", s.rec.Name, measure.FormatProgress(min(done, s.bytes()), s.bytes())))
 			return ctx.Err()
 		}); err != nil {
 			return "", err

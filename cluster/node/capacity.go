@@ -16,7 +16,14 @@ func (r *jobRun) reserveMemory(from *ledger.State, force bool) (release func(), 
 	held := from.Or(r.rec.Owners).Replicas(n.opts.Name)
 	one := r.pipe.Holds(1, shards)
 	r.takes.Store(r.pipe.Takes(held, shards))
-	setLocked := func(bytes int64) { n.holds.Add(bytes - r.holds.Swap(bytes)) }
+	setLocked := func(bytes int64) {
+		n.holds.Add(bytes - r.holds.Swap(bytes))
+		workers := int64(0)
+		if bytes > 0 {
+			workers = r.pipe.WorkersBytes(n.opts.TrainingMachines)
+		}
+		n.workers.Add(workers - r.workers.Swap(workers))
+	}
 
 	n.reserving.Lock()
 	defer n.reserving.Unlock()

@@ -10,28 +10,27 @@ import (
 	"tributary/ledger"
 )
 
+// largeRun returns a job whose two shards are both placed on n.
+func largeRun(t *testing.T, n *Node, name string) *jobRun {
+	s := job.Default()
+	s.Name, s.Shards, s.Servers, s.Data = name, 2, 1, job.Data{Name: "none"}
+	s.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{50e6}}}}
+	rec := job.NewRecord(s, nil)
+	rec.Owners = []string{"ps-1", "ps-1"}
+	encoded, err := rec.Encode()
+	noError(t, err)
+	j, err := n.opts.Compiler.Decode(encoded)
+	noError(t, err)
+	r, err := newJobRun(n, j)
+	noError(t, err)
+	return r
+}
+
 // Two jobs were placed on the same free memory. The first shard that starts reserves it for its whole job.
 func TestJobsDoNotShareFreeMemory(t *testing.T) {
 	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "ps-1", Dir: t.TempDir()})
 	noError(t, err)
-	var runs []*jobRun
-	for _, name := range []string{"a", "b"} {
-		s := job.Default()
-		s.Name, s.Shards, s.Servers, s.Data = name, 2, 1, job.Data{Name: "none"}
-		s.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{50e6}}}}
-		rec := job.NewRecord(s, nil)
-		rec.Owners = []string{"ps-1", "ps-1"}
-		encoded, err := rec.Encode()
-		noError(t, err)
-		j, err := n.opts.Compiler.Decode(encoded)
-		noError(t, err)
-		r, err := newJobRun(n, j)
-		if err != nil {
-			t.Fatal(err)
-		}
-		runs = append(runs, r)
-	}
-	a, b, start := runs[0], runs[1], &ledger.State{}
+	a, b, start := largeRun(t, n, "a"), largeRun(t, n, "b"), &ledger.State{}
 	n.opts.Memory = a.pipe.Takes(2, 2) + a.pipe.Holds(2, 2)*3/4 // room for three of the four shards
 	first, err := a.reserveMemory(start, false)
 	noError(t, err)
@@ -62,4 +61,23 @@ func TestJobsDoNotShareFreeMemory(t *testing.T) {
 	}
 	_, err = b.reserveMemory(start, false)
 	noError(t, err)
+}
+
+func TestCheckpointBufferLeavesRoomForTheWorkers(t *testing.T) {
+	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "ps-1", Dir: t.TempDir()})
+	noError(t, err)
+	r := largeRun(t, n, "a")
+	n.opts.Memory = r.pipe.Takes(2, 2) + r.pipe.WorkersBytes(1)
+	for _, machines := range []int{0, 1, 0} {
+		n.opts.TrainingMachines = machines
+		release, err := r.reserveMemory(&ledger.State{}, false)
+		noError(t, err)
+		if buffer := r.pipe.Buffer(r.spare(2), 2); (buffer > 0) != (machines == 0) {
+			t.Errorf("with the workers on %d machines, the buffer has %d bytes", machines, buffer)
+		}
+		release()
+		if kept := n.workers.Load(); kept != 0 {
+			t.Errorf("a job without shards keeps %d bytes for its workers", kept)
+		}
+	}
 }

@@ -73,11 +73,15 @@ func (r *jobRun) populate(ctx context.Context, l *loop[shard.Out], v *vectors) (
 	}
 }
 
-// spare returns the bytes of this server's memory that no shard needs, as far as they fall to one of the job's shards.
-// shards is the job's number of shards.
+// spare returns the bytes of this server's memory that no shard and no worker needs, as far as they fall to one of the
+// job's shards. shards is the job's number of shards.
 func (r *jobRun) spare(shards int) int64 {
 	n := r.node
-	return protocol.Spare(n.opts.Memory, r.pipe.Holds(1, shards), n.holds.Load()+n.states.Load())
+	memory := n.opts.Memory
+	if memory > 0 { // Otherwise it is unknown.
+		memory = max(1, memory-n.workers.Load())
+	}
+	return protocol.Spare(memory, r.pipe.Holds(1, shards), n.holds.Load()+n.states.Load())
 }
 
 // evictIfTight arranges that a push in a local worker's memory leaves this process's resident memory once the shard has

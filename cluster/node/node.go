@@ -65,6 +65,9 @@ type Options struct {
 	Slow int
 	// Memory is the number of bytes that this process may use, for the placement of jobs, or 0 if unknown.
 	Memory int64
+	// TrainingMachines is the number of machines that run the workers of this node's jobs, if the node's machine is one of
+	// them, and else 0. Those workers use a part of Memory, which checkpoint buffers leave free.
+	TrainingMachines int
 	// OneMachine is true if all servers share a disk and exit together, as in `tributary up`. Checkpoints then have one copy,
 	// and shards never move.
 	OneMachine bool
@@ -97,6 +100,7 @@ type Node struct {
 	leaving atomic.Int32              // stays, drains or exits
 	lostAt  atomic.Pointer[time.Time] // see [Node.SetNotice]; nil without a notice
 	holds   atomic.Int64              // bytes that are reserved for all shards on this node
+	workers atomic.Int64              // bytes that this machine's workers need for the jobs whose shards run here
 	states  atomic.Int64              // bytes of states that those reservations lack; see [stateMemory]
 
 	whyUnfit atomic.Value // a string; see [Node.unfit]
@@ -312,7 +316,8 @@ func (n *Node) says() []byte {
 		format = c.NewestFormat()
 	}
 	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Unfit: n.unfit(), Versions: protocol.OwnVersions(),
-		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format, Standby: n.opts.Standby})
+		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format, Standby: n.opts.Standby,
+		TrainingMachines: n.opts.TrainingMachines})
 	if err != nil {
 		panic(err) // this struct can always be encoded
 	}

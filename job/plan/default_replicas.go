@@ -7,6 +7,7 @@ const (
 	leastServersForReplicas = 3    // With fewer, no server is left for a repair.
 	mostReplicaTraffic      = 0.05 // as a share of a link's traffic without replicas
 	machinePerServer        = 4    // A server may need a quarter of its machine's memory.
+	mostOfMachine           = 0.75 // The server and the workers together leave the rest to the scripts.
 )
 
 // DefaultReplicas returns why the job gets no second replicas by default. Otherwise it returns the memory that each
@@ -28,7 +29,10 @@ func (p *Pipeline) DefaultReplicas(besideWorkers bool) (machineBytes int64, whyN
 		return 0, fmt.Sprintf("they would add %.0f %% to a link's traffic", 100*more)
 	}
 	survivors := p.Servers - 1
-	return machinePerServer * with.Plan().Takes((2*p.Shards+survivors-1)/survivors, p.Shards), ""
+	plan := with.Plan()
+	server := plan.Takes((2*p.Shards+survivors-1)/survivors, p.Shards)
+	together := server + plan.WorkersBytes(p.Servers)
+	return max(machinePerServer*server, int64(float64(together)/mostOfMachine)), ""
 }
 
 // replicaTraffic returns by what share aggregates raise the traffic on a server's link.

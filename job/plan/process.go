@@ -54,6 +54,7 @@ func (p *Pipeline) live() (server, worker int64) {
 	m := &p.Memory
 	ranks := int64((p.Ranks + s.Workers - 1) / max(1, s.Workers))
 	heap := p.usualStaged() + p.batchBytes() + m.Slots + m.Sums + m.Copies + m.Held + m.States + m.Added + p.streamBytes() + p.logBytes()
+	heap += p.BaseBytes / servers
 	if p.Rule.Spec().Eval != "" && p.EvalEvery > 0 && p.Closing.Who != round.Each {
 		heap += int64(protocol.EvalCopies(s.Staleness, p.EvalEvery)) * params / servers
 	}

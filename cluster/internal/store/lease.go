@@ -22,6 +22,8 @@ type Lease struct {
 	Format  int    `json:"format,omitempty"`  // the newest format of job records that it reads; absent up to format 3
 	Unfit   string `json:"unfit,omitempty"`   // why it cannot work, if its disk or its link fails
 	Standby bool   `json:"standby,omitempty"` // it takes shards only if the other servers cannot hold them
+	// TrainingMachines is the number of machines that run its jobs' workers, if its own machine is one of them.
+	TrainingMachines int `json:"training_machines,omitempty"`
 }
 
 // Server is a live node, the versions of its program and the memory that it may use.
@@ -35,6 +37,8 @@ type Server struct {
 	Unfit    string // why it cannot work and takes no jobs; "" if it is fit
 	Standby  bool   // see [Lease]
 	silent   bool   // the lease is empty, as in programs up to commit b13a6a2
+
+	TrainingMachines int // see [Lease]
 }
 
 // Servers returns the nodes whose lease is alive, sorted by name.
@@ -50,7 +54,7 @@ func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
 			l.Memory = 0 // an older program's text
 		}
 		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), protocol.ReadVersions(string(e.Value)),
-			l.Memory, l.Leaving, l.Release, l.Format, l.Unfit, l.Standby, string(e.Value) == "{}"})
+			l.Memory, l.Leaving, l.Release, l.Format, l.Unfit, l.Standby, string(e.Value) == "{}", l.TrainingMachines})
 	}
 	return servers, nil
 }

@@ -95,7 +95,7 @@ func (c *ExplainCmd) explain(rec *job.Record, servers []admin.Server) error {
 	}
 	for _, s := range servers {
 		if s.Memory > 0 && slices.Contains(rec.Owners, s.Name) {
-			fmt.Printf("%-14s on %s, %s\n", "capacity", s.Name, p.ExplainCapacity(s.Memory))
+			fmt.Printf("%-14s on %s, %s\n", "capacity", s.Name, p.ExplainMachine(s.Memory, s.TrainingMachines))
 		}
 	}
 	if c.Tensors {

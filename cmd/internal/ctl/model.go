@@ -188,11 +188,10 @@ func (c *ModelCmd) task(rec *job.Record) (*worker.Task, error) {
 func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin.Checkpoint) (bool, error) {
 	limited, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	decided, err := admin.ReadDecided(limited, a, c.Job, ledger.State{})
+	led, err := c.readLedger(limited, a, files.Plan)
 	if err != nil {
 		return false, err
 	}
-	led := decided.Sum()
 	warnOfSkippedSteps(led)
 	switch {
 	case c.Since != nil || c.State || led.Halted:
@@ -204,6 +203,22 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 		return false, nil
 	}
 	return true, files.Open(ctx, a)
+}
+
+// readLedger returns the job's decisions. Only checkpoints hold a quantized base, so if a job with one is stopping, it
+// waits for the last checkpoint until ctx ends.
+func (c *ModelCmd) readLedger(ctx context.Context, a authority.Authority, p *plan.Pipeline) (*ledger.State, error) {
+	for {
+		decided, err := admin.ReadDecided(ctx, a, c.Job, ledger.State{})
+		if err != nil {
+			return nil, err
+		}
+		led := decided.Sum()
+		isStopping := led.Stopped && !led.Moving && !led.Halted && !led.Finished && !led.AtStop()
+		if p.BaseBytes == 0 || !isStopping || !admin.Sleep(ctx, 200*time.Millisecond) {
+			return led, nil
+		}
+	}
 }
 
 // fromFiles saves the model in an open checkpoint.
@@ -231,6 +246,9 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 	patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
 	defer patience.End()
 	sayAbsent(patience, link, a, files.Record)
+	if files.Plan.BaseBytes > 0 {
+		cli.Waiting(fmt.Sprintf("warning: the file will lack the quantized base of job %q, because the job has no readable checkpoint of this step", c.Job))
+	}
 	if task == nil && results.Streams(files.Record) {
 		cli.SaveMemory()
 		return results.Export(patience, link, files.Plan, files.Record, c.Out, readProgress(patience))

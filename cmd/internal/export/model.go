@@ -76,9 +76,10 @@ func Model(ctx context.Context, c *admin.Checkpoint, w io.Writer, o Options) (*W
 		}
 		tensors = append(tensors, s.state(meta, updates)...)
 	}
+	tensors = append(tensors, s.base()...)
+	// Wider types go first, which keeps all tensors aligned.
+	slices.SortStableFunc(tensors, func(a, b tensor) int { return b.ElementBytes() - a.ElementBytes() })
 	var described []checkpoint.Tensor
-	wide := func(t tensor) bool { return t.Type != "F32" } // 8-byte types go first, which keeps all tensors aligned.
-	tensors = append(slices.DeleteFunc(slices.Clone(tensors), func(t tensor) bool { return !wide(t) }), slices.DeleteFunc(tensors, wide)...)
 	for _, t := range tensors {
 		described = append(described, t.Tensor)
 	}

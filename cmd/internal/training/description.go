@@ -30,6 +30,7 @@ type Description struct {
 	TensorState []stateEntry `json:"tensor_state"`
 	// InitialRows names the file with the initial rows of each embedding table.
 	InitialRows map[string]export.Source `json:"initial_rows"`
+	Base        describedBase            `json:"base"`
 
 	Frozen int `json:"frozen"` // the number of tensors in the parent's model that the job does not train
 	// FrozenDigests has the digest of each frozen tensor by name. It is nil if the parent does not know them.

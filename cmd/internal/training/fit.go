@@ -86,18 +86,24 @@ func withDefault(rec *job.Record, change func(*job.Spec)) *job.Record {
 // ifKnown makes a change if all servers can read the record then. Otherwise it warns of what the job does instead.
 func (c candidates) ifKnown(rec *job.Record, change func(*job.Spec), instead string, warn func(string)) *job.Record {
 	with := withDefault(rec, change)
-	var older []string
-	for _, x := range c {
-		if !with.ReadableBy(x.Format) {
-			older = append(older, x.Name)
-		}
-	}
-	if len(older) == 0 {
+	older := c.unableToRead(with)
+	if older == "" {
 		return with
 	}
 	warn(fmt.Sprintf("job %q %s, which is slower, because the program on %s is older: upgrade it there before the next job",
-		rec.Name, instead, strings.Join(older, ", ")))
+		rec.Name, instead, older))
 	return rec
+}
+
+// unableToRead lists the servers whose programs are too old for a record, or returns "" if there are none.
+func (c candidates) unableToRead(rec *job.Record) string {
+	var older []string
+	for _, x := range c {
+		if !rec.ReadableBy(x.Format) {
+			older = append(older, x.Name)
+		}
+	}
+	return strings.Join(older, ", ")
 }
 
 // ifRoom makes a change, unless fewer servers have the memory for the job then.

@@ -107,6 +107,8 @@ func (s *Session) join(ctx context.Context, q *OpenRequest) (*Opened, error) {
 		}
 	}
 	q.Loaded.inherit(spec, rec)
+	q.Base.inherit(spec, rec)
+	q.Base.compare(rec, s.Conn.Warn)
 	if rec, err = s.submitter.adopt(ctx, rec, spec, described); err != nil {
 		return nil, err
 	}
@@ -115,6 +117,9 @@ func (s *Session) join(ctx context.Context, q *OpenRequest) (*Opened, error) {
 	}
 	if s.pipe, err = plan.Compile(rec); err != nil {
 		return nil, err
+	}
+	if text := s.memoryWarning(s.pipe); text != "" && s.Sharing.Process == 0 {
+		s.Conn.Warn(text)
 	}
 	if q.Values && s.pipe.Closing.Fragments == 0 { // DiLoCo learners still need the shared memory for exchanges.
 		if err := s.Conn.Memory.Clear(); err != nil {

@@ -83,6 +83,8 @@ type loadRequest struct {
 type loadReply struct {
 	*Opened
 	*work
+	// StoresBase says that the job's checkpoints have a quantized base, which this reply lacks.
+	StoresBase bool `json:"stores_base,omitempty"`
 }
 
 // load returns the latest model of a job without joining it.
@@ -104,6 +106,7 @@ func (s *Session) load(ctx context.Context, q *loadRequest) (r loadReply, err er
 		return r, err
 	}
 	r.work, err = s.valuesReply(0, x.Step, x.Params)
+	r.StoresBase = pipe.BaseBytes > 0
 	r.Opened = &Opened{Tensors: table.Unpadded(pipe.Layout.Tensors), tableReply: describeTables(pipe)}
 	return r, err
 }

@@ -79,6 +79,7 @@ func TestDefaultReplicas(t *testing.T) {
 		{float32s, "fewer than three", 2, 2, 256e9, 0},
 		{float32s, "that does not train", 4, 2, 256e9, 0},
 		{float32s, "of memory", 4, 4, 24e9, 0},
+		{float32s + `"ranks":256,`, "of memory", 4, 4, 256e9, 0}, // Only the workers are too large.
 		{"", "send aggregates: 2.0 GB", 4, 4, 256e9, 3 * time.Second},
 		{`"bundle":1,"optimizer":{"rule":"adamw","clip":1},`, "send aggregates: 2.0 GB", 3, 3, 256e9, 3 * time.Second},
 		{`"round_aggregate":false,`, "add 17 % to a link's traffic", 4, 4, 256e9, 0},

@@ -35,6 +35,8 @@ type Options struct {
 	StepTimeout *time.Duration
 	// Replicas, unless it is 0, applies to a new job whose script sets no replicas.
 	Replicas int
+	// Memory is this machine's memory in bytes, or 0 if it is unknown.
+	Memory int64
 	// Extension, if set, returns further operations, which build on the session.
 	Extension func(*Session) attach.Operations
 }

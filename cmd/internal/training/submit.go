@@ -113,6 +113,7 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 	if err != nil {
 		return nil, false, err
 	}
+	rec = servers.withBase(rec, q.Base, s.Conn.Warn)
 	rec = servers.fit(rec, s.Machines, q, s.Conn.Warn)
 	if s.OneServer && s.Replicas == 0 { // The launchers have started these servers.
 		rec = servers.withDefaultReplicas(rec, s.Machines, q)
@@ -121,15 +122,10 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 	if q.Values {
 		values = &admin.First{Params: s.Conn.Memory.File, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.Conn.Waiting}
 	}
-	if q.Values && len(q.TensorState) > 0 {
-		if err := addTensorState(values, rec, q.TensorState); err != nil {
-			return nil, false, err
-		}
-	}
 	var files export.Initial
 	defer files.Close()
 	if q.Values {
-		if err := cmp.Or(padFirst(values, rec), addInitialRows(&files, values, rec, q.InitialRows)); err != nil {
+		if err := s.completeFirst(values, &files, rec, q); err != nil {
 			return nil, false, err
 		}
 	}
@@ -152,4 +148,15 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 		s.Conn.Warn(text)
 	}
 	return placed, made, err
+}
+
+// completeFirst adds all that follows the parameters to a new job's initial values. The caller closes files.
+func (s *submitter) completeFirst(first *admin.First, files *export.Initial, rec *job.Record, q *Description) error {
+	memory := first.Params
+	if len(q.TensorState) > 0 {
+		if err := addTensorState(first, rec, q.TensorState); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(padFirst(first, rec), addInitialRows(files, first, rec, q.InitialRows), s.addBase(first, rec, memory))
 }
