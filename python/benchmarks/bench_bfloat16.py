@@ -66,7 +66,7 @@ def train_ddp(folder: str, rank: int) -> None:
 
 def train_tributary(seed: int, rule: str | None) -> float:
     model, inner = new_model(seed)
-    settings = {"encoding": "native", "bundle": 2}
+    settings = {"encoding": "native", "bundle": 2, "round_aggregate": rule is None}
     job = f"{rule or 'adamw'}-{seed}"
     optimizer = tributary.wrap(model, inner, job, rule=rule, steps=STEPS, ranks=RANKS, settings=settings)
     while not optimizer.ended:

@@ -22,11 +22,11 @@ def named(variants: list[str], *quantities: str) -> dict[str, str]:
     return {f"{variant} {quantity}": f"{variant} {quantity}" for variant in variants for quantity in quantities}
 
 
-def losses(*variants: str) -> Row:
+def losses(name: str, *variants: str, periods: int, seconds: int) -> Row:
     names = [f"spot:{variant}" for variant in variants]
-    command = f"python python/benchmarks/bench_machines.py {' '.join(names)} --periods 5"
+    command = f"python python/benchmarks/bench_machines.py {' '.join(names)} --periods {periods}"
     measures = named(names, "calm step", "share", "pause", "repeated")
-    return Row("losses", command, measures, turns=1, seconds=1190, trial_flags="--periods 1")
+    return Row(name, command, measures, turns=1, seconds=seconds, trial_flags="--periods 1")
 
 
 def machines(*names: str, turns: int, seconds: int) -> Row:
@@ -79,10 +79,11 @@ def whole_run(seconds: int) -> Row:
 
 
 ROWS = [
-    losses("default", "one-replica", "bundle", "torchrun-30s"),
+    losses("losses", "default", "one-replica", "bundle", "torchrun-30s", periods=5, seconds=1190),
+    losses("losses:bf16", "default", "bf16", periods=2, seconds=530),
     notices(seconds=400),
     returns(seconds=170),
-    machines("bf16:default", "bf16:clip", "bf16:external", turns=2, seconds=340),
+    machines("bf16:default", "bf16:clip", "bf16:external", turns=1, seconds=340),
     machines("4x4", "4x4+4", turns=1, seconds=330),
     machines("overlap", "clip", turns=1, seconds=320),
     machines("external:overlap", "external:clip", turns=1, seconds=330),

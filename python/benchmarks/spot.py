@@ -23,7 +23,13 @@ from switch import Switch, address
 MBIT = 25
 PERIOD, AWAY = 180, 30  # seconds
 WARMUP, CALM = 3, 20  # steps before the first loss
-SETTINGS: dict[str, dict] = {"default": {}, "bundle": {}, "one-replica": {}, "5m": {"checkpoint": {"after": "5m"}}}
+SETTINGS: dict[str, dict] = {
+    "default": {},
+    "bf16": {},
+    "bundle": {},
+    "one-replica": {},
+    "5m": {"checkpoint": {"after": "5m"}},
+}
 FLAGS = {"one-replica": ["--replicas", "1"], "5m": ["--replicas", "1"]}
 BUNDLES = {"bundle": 3}  # the ranks of a machine, which share the time of its batch
 SAVE_AFTER = {"torchrun": 300, "torchrun-30s": 30}  # seconds between checkpoints; our default has 30 at the least
@@ -62,7 +68,7 @@ class Cluster:
             command += ["--machines", ",".join(map(address, range(MACHINES)))]
             bundle = BUNDLES.get(self.variant, 1)
             command += [*FLAGS.get(self.variant, []), "--bundle", str(bundle)]
-            command += [spot_script.__file__, json.dumps(SETTINGS[self.variant]), str(bundle)]
+            command += [spot_script.__file__, json.dumps(SETTINGS[self.variant]), str(bundle), self.variant]
         return self.switch.start(*self.switch.on(machine), *command, TORCH_DISABLE_SHARE_RDZV_TCP_STORE="1").pid
 
     def marks(self) -> list[Mark]:
@@ -145,8 +151,10 @@ def run(variants: list[str], periods: int) -> None:
     print(f"spot takes about {periods * PERIOD // 60 + 5} minutes")
     env = dict(os.environ, TESTBED_ISOLATED="")
     runs = {}
+    # A loss or a return keeps the processors busy for less than AWAY / 2, so two variants can alternate closely.
+    stagger = AWAY / 2 if len(variants) == 2 else PERIOD / len(variants)
     for number, name in enumerate(variants):
-        command = [sys.executable, __file__, name, str(periods), str(number * PERIOD / len(variants))]
+        command = [sys.executable, __file__, name, str(periods), str(number * stagger)]
         # Linux divides busy processors by session, so one variant's restarts do not starve another.
         runs[name] = subprocess.Popen(command, env=env, start_new_session=True)
     if failed := [name for name, process in runs.items() if process.wait()]:

@@ -62,7 +62,7 @@ def under_torchrun(save_after: float) -> None:
         state["steps"] += size / MACHINES
 
 
-def under_tributary(settings: dict, bundle: int) -> None:
+def under_tributary(settings: dict, bundle: int, bfloat16: bool) -> None:
     """Trains with `bundle` ranks for each machine, which together take as long as one batch under torchrun."""
     import numpy
     import tributary
@@ -71,7 +71,11 @@ def under_tributary(settings: dict, bundle: int) -> None:
     gradient = numpy.random.default_rng().random(PARAMETERS, numpy.float32)
     model = {"w": numpy.zeros_like(gradient)}
     settings = {"chunks": 2 * MACHINES, **settings}  # Few shards save the CPU time that all variants share.
-    with tributary.join("job", model, rule="adamw", lr=1e-4, steps=10**5, settings=settings) as session:
+    types = {}
+    if bfloat16:  # The session describes its model as `wrap` would. Importing torch would slow the other variants.
+        types["bfloat16"] = ["w"]
+        gradient = (gradient.view(numpy.uint32) & 0xFFFF0000).view(numpy.float32)
+    with tributary.join("job", model, rule="adamw", lr=1e-4, steps=10**5, settings=settings, _open=types) as session:
         while True:
             work = session.pull()
             for rank in work.ranks:
@@ -86,4 +90,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "torchrun":
         under_torchrun(float(sys.argv[2]))
     else:
-        under_tributary(json.loads(sys.argv[1]), int(sys.argv[2]))
+        under_tributary(json.loads(sys.argv[1]), int(sys.argv[2]), "bf16" in sys.argv[3:])
