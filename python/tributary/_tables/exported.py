@@ -19,16 +19,26 @@ DTYPES: dict[str, np.dtype] = {
     "F16": np.dtype("<f2"),
     "BF16": np.dtype("<i2"),
 }
+# A quantized base may have further types.
+ALL_DTYPES: dict[str, np.dtype] = {
+    **DTYPES,
+    "F64": np.dtype("<f8"),
+    "I32": np.dtype("<i4"),
+    "I16": np.dtype("<i2"),
+    "I8": np.dtype("i1"),
+    "U8": np.dtype("u1"),
+    "BOOL": np.dtype("?"),
+}
 MAX_HEADER = 100 << 20  # bytes, as in the safetensors library
 
 
 class ModelFile:
-    """The metadata of a file, and its tensors of the types in DTYPES by name.
+    """The metadata of a file, and its tensors of the given types by name.
 
     The operating system reads their pages when they are used.
     """
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, types: Mapping[str, np.dtype] = DTYPES) -> None:
         self.path = os.path.abspath(file)
         with open(file, "rb") as f:
             self.identity = self.identify(os.fstat(f.fileno()))
@@ -43,7 +53,7 @@ class ModelFile:
                 self.tensors = {
                     name: _tensor(data, 8 + size, entry)
                     for name, entry in header.items()
-                    if entry.get("dtype") in DTYPES
+                    if entry.get("dtype") in types
                 }
             except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
                 raise Invalid(
@@ -96,7 +106,7 @@ def _map(fd: int) -> _MappedFile:
 
 
 def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
-    dtype = DTYPES[entry["dtype"]]
+    dtype = ALL_DTYPES[entry["dtype"]]
     count = math.prod(entry["shape"])
     begin, end = entry["data_offsets"]
     if begin < 0 or end - begin != count * dtype.itemsize:

@@ -17,6 +17,7 @@ from .evaluation_waits import EvaluationWaits
 from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
 from .habits import Habits, UnseededUnits
+from .integers import ConstantBase, LargeIntegers
 from .late import LateGradients
 from .mixing import Mixing
 from .outsiders import Outsiders
@@ -54,6 +55,8 @@ class LoopChecks(Check):
             RepeatCheck(member, description, notes.untrained, self.drill.steps),
             self.streams,
             Changes(member, tensors),
+            ConstantBase(member, tensors),
+            LargeIntegers(member, tensors),
             Conversions(member, tensors.named_parameters),
             OtherWorkers(member, notes),
             Mixing(member, tensors, description.options["settings"]),
