@@ -100,7 +100,7 @@ func (m *measurements) headline() string {
 	add("float32 on 4 machines of one process", "machines:overlap", "overlap", "ddp", "DDP")
 	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with the defaults; %s", m.setting("losses", "period")/60, m.model("losses")),
 		"DDP without failures", m.keptSpeed("spot:default"))
-	t.add("the same with one replica, the default in bfloat16", "DDP without failures", m.keptSpeed("spot:one-replica"))
+	t.add("the same with one replica", "DDP without failures", m.keptSpeed("spot:one-replica"))
 	var runs []string
 	for _, script := range []string{"trainer", "lightning", "loop"} {
 		runs = append(runs, m.values("whole-run", script+":ddp run").over(m.values("whole-run", script+":ours run")).String())
@@ -201,8 +201,22 @@ func (m *measurements) losses() string {
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
-		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s",
-		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t)
+		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s%s",
+		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t, m.lossesInBFloat16())
+}
+
+// lossesInBFloat16 compares the two types in a run of their own, if that has been measured.
+func (m *measurements) lossesInBFloat16() string {
+	const row = "losses:bf16"
+	if _, measured := m.Rows[row]; !measured {
+		return ""
+	}
+	share := func(variant string) string {
+		s := m.values(row, variant+" share")
+		return s.around(s.mean(), 2)
+	}
+	return fmt.Sprintf("In another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its calm speed,\n"+
+		"and `spot:default` %s.\n", m.setting(row, "periods"), share("spot:bf16"), share("spot:default"))
 }
 
 func (m *measurements) notices() string {
