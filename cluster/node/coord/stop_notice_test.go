@@ -63,6 +63,16 @@ func TestMoveWaitsForTheStepAsFarAsTheNoticeAllows(t *testing.T) {
 	}
 }
 
+func TestShortestNoticeCounts(t *testing.T) {
+	for _, notices := range [][2]time.Duration{{time.Hour, 5 * time.Second}, {5 * time.Second, time.Hour}, {0, time.Hour}} {
+		o := running(t, nil)
+		o.serve(longestGap, beat3, exiting(ps1, notices[0]), exiting(ps2, notices[1]))
+		if got := o.c.stop.notice(o.now); got != min(notices[0], notices[1]) {
+			t.Errorf("with the notices %v, the move counts on %v", notices, got)
+		}
+	}
+}
+
 // The workers may have begun the next step before the shards are asked to hold it.
 func TestLongNoticeAlsoFinishesAStepThatHasJustBegun(t *testing.T) {
 	for notice, want := range map[time.Duration]uint64{20 * time.Second: 4, time.Minute: 5} {
