@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,17 +19,37 @@ type console struct {
 	mu             sync.Mutex
 	stdout, stderr io.Writer
 	shown          map[digest]shownTraceback // guarded by mu
+	bar            progressBar               // guarded by mu
 }
 
-func (c *console) write(w io.Writer, line string) {
+// progressBar is a line with text that has ended with a carriage return. The zero value stands for any other line.
+type progressBar struct {
+	w      io.Writer
+	prefix string
+}
+
+func (c *console) write(w io.Writer, prefix, line string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, _ = io.WriteString(w, line)
+	c.print(w, prefix, line)
+}
+
+// print writes text below another writer's progress bar, and not over it. The caller holds c.mu.
+func (c *console) print(w io.Writer, prefix, text string) {
+	redraws := strings.HasSuffix(text, "\r")
+	if c.bar.w != nil && c.bar != (progressBar{w, prefix}) && !redraws {
+		_, _ = io.WriteString(c.bar.w, "\n")
+	}
+	c.bar = progressBar{}
+	if redraws && strings.TrimSpace(text) != "" {
+		c.bar = progressBar{w, prefix}
+	}
+	_, _ = io.WriteString(w, prefix+text)
 }
 
 // say prints a message from `tributary run` itself, not from a script, to standard error.
 func (c *console) say(format string, args ...any) {
-	c.write(c.stderr, "tributary: "+shell.Named(fmt.Sprintf(format, args...))+"\n")
+	c.write(c.stderr, "tributary: ", shell.Named(fmt.Sprintf(format, args...))+"\n")
 }
 
 // longestLine is the number of bytes after which splitLines ends a line that has no line break.

@@ -78,7 +78,7 @@ func (c *console) writeTraceback(w io.Writer, prefix string, t *traceback) {
 	} else if t.end > 0 && len(c.shown) < mostRemembered {
 		put(&c.shown, key, now)
 	}
-	_, _ = io.WriteString(w, prefix+strings.Join(lines, prefix))
+	c.print(w, prefix, strings.Join(lines, prefix))
 }
 
 // lineWriter prints the lines of one stream of a process, and keeps those of a traceback together.
@@ -116,7 +116,7 @@ func (s *lineWriter) add(line string) {
 		s.exception = strings.TrimSpace(text)
 	}
 	if s.held == nil {
-		s.out.write(s.w, s.prefix+line)
+		s.out.write(s.w, s.prefix, line)
 		return
 	}
 	s.held.lines = append(s.held.lines, line)
