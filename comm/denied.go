@@ -34,6 +34,9 @@ func (c *natsConn) denied(err error) {
 		c.stopSelecting() // The permissions are from an earlier release, or the user's own. The client stays on its broker.
 		return
 	}
+	if m != nil && matches(LastSaveSubject("*", "*"), m[2]) {
+		return // With such permissions, a launcher looks only after its own scripts.
+	}
 	essential := m != nil && (m[1] == "Subscription" && matches(WorkerSubject("*", "*"), m[2]) ||
 		matches(CoordAll("*"), m[2]) && !ReservedWorker(Sender(m[2])) && !strings.HasSuffix(m[2], "*"))
 	r := &c.refusal

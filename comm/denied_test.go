@@ -57,7 +57,7 @@ func TestDeniedSubjects(t *testing.T) {
 }
 
 // A client without keys learns why it cannot reconnect to a broker that has restarted with them. A worker's file ends
-// its holder at any denied subject.
+// its holder at any denied subject but that of last saves, which keys of earlier releases lack.
 func TestBrokerGetsKeys(t *testing.T) {
 	check := func(err error) {
 		t.Helper()
@@ -87,6 +87,7 @@ func TestBrokerGetsKeys(t *testing.T) {
 
 	refused := make(chan error, 1)
 	c := dial(t, comm.Options{Creds: file.Path, Wait: time.Hour, OnRefused: func(err error) { refused <- err }})
+	check(comm.Raw(c).Publish(comm.LastSaveSubject("j", "b"), nil))
 	check(c.Publish(comm.DecisionsSubject("j"), &wire.Header{Kind: wire.News, Job: "j"}, nil))
 	if err := next(t, refused); !strings.Contains(err.Error(), "denies publishing to tb.j.news: "+file.Path+" allows only working as a") {
 		t.Errorf("the client ends with %v", err)

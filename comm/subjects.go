@@ -39,6 +39,10 @@ func BoardSubject(job, submission, reader, from string) string {
 	return "tb." + job + ".board." + submission + "." + reader + "." + from
 }
 
+// LastSaveSubject returns the subject on which the launcher from reports on the last save of a job. The permissions for
+// boards cover it.
+func LastSaveSubject(job, from string) string { return BoardSubject(job, "last", "launchers", from) }
+
 // ParamsSubject returns the subject on which shards broadcast parameters to all workers.
 func ParamsSubject(job string) string { return "tb." + job + ".params" }
 

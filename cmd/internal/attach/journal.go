@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Journal is the path of a file in which a script's workers tell `tributary run` what happens to the script. It has one
-// [Entry] of JSON on each line. It is empty under other launchers.
+// Journal is the path of a file in which a script and its workers tell `tributary run` what happens to the script. It
+// has one [Entry] of JSON on each line. It is empty under other launchers.
 type Journal string
 
 // Event is the kind of an [Entry].
@@ -23,9 +23,11 @@ const (
 	Serves   Event = "serves"    // The script has another number of ranks from the step on.
 	Declines Event = "declines"  // The script leaves its ranks undone, because they exceed [RunFolder.Limit].
 	Trained  Event = "trained"   // The script has trained as a learner, a node or a client, which report no ranks.
+	Leads    Event = "leads"     // The script has taken the lead of the running job.
 	Led      Event = "led"       // The script leads the job, which has finished.
 
-	NotFinite Event = "not finite" // A push of the script's worker in the step was not finite.
+	Repeatable Event = "repeatable" // The script repeats its last evaluation and save if it leads the finished job.
+	NotFinite  Event = "not finite" // A push of the script's worker in the step was not finite.
 )
 
 // Entry is one line of a [Journal].
@@ -37,6 +39,7 @@ type Entry struct {
 	Rank    int           `json:"rank,omitempty"`
 	Nodes   bool          `json:"nodes,omitempty"`  // The job is decentralized: Rank is a node, and Step counts rounds.
 	Worker  string        `json:"worker,omitempty"` // the name under which it has joined, if the job has on_loss: wait
+	Leader  string        `json:"leader,omitempty"` // the worker through which it leads
 	Ranks   int           `json:"ranks,omitempty"`  // how many the script serves
 	Share   int           `json:"share,omitempty"`  // how many it serves at most while no process is missing
 }

@@ -66,6 +66,23 @@ func (l *launcher) askDefaultJob(ctx context.Context) ([]storedJob, error) {
 	return []storedJob{{rec: rec, state: state}}, err
 }
 
+// stateOf returns the state of a job, with any credentials.
+func (l *launcher) stateOf(ctx context.Context, name string) (ledger.State, error) {
+	if l.cluster.auth == nil {
+		reader := client.Reader{Data: l.cluster.link.Data, Control: l.cluster.link.Control}
+		return reader.State(ctx, name)
+	}
+	rec, err := admin.Job(ctx, l.cluster.auth, name)
+	if err != nil {
+		return ledger.State{}, err
+	}
+	h, err := localrun.ReadHistory(ctx, l.cluster.auth, rec)
+	if err != nil {
+		return ledger.State{}, err
+	}
+	return h.State, nil
+}
+
 // trainingIsOver reports whether the scripts' jobs have finished or halted, so that a restarted process would find no work.
 func (l *launcher) trainingIsOver(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

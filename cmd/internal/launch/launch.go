@@ -52,7 +52,7 @@ type Cmd struct {
 	UntilFinished bool `help:"With a list of machines: wait for lost machines or their replacements, resume or restore the job, and keep trying a script that fails only here."`
 
 	// Notice is nil without the flag.
-	Notice *time.Duration `help:"With a list of machines: the time from SIGTERM to the loss of this machine, which first finishes its step if that leaves enough for the move (default: 25s)." placeholder:"DURATION"`
+	Notice *time.Duration `help:"The time from SIGTERM to the loss of this machine. A script may use it for its last save, and a machine of a list finishes its step if that leaves enough for the move (default: 25s)." placeholder:"DURATION"`
 
 	// StepTimeout is nil without the flag.
 	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
@@ -104,8 +104,6 @@ func (c *Cmd) complete() error {
 			strings.Join(c.GPUs, ","), c.Nproc)
 	case c.UntilFinished && c.list == nil:
 		return errors.New("--until-finished waits for the other machines of a list, and this command has no list")
-	case c.Notice != nil && c.list == nil:
-		return errors.New("--notice is the time in which a machine of a list hands its work over, and this command has no list: leave it out, or list the machines in --machines")
 	case c.notice() < 0:
 		return fmt.Errorf("--notice %v: want a time such as 2m, or 0s to begin the move at once", c.notice())
 	case c.Ranks < 0:
@@ -163,6 +161,7 @@ type launcher struct {
 	cluster *runCluster
 	backup  *recovery.BackupFile // of --from, in a run without a list
 	drill   drill
+	saves   *saveExchange
 	// used is the path of a file to which the Python package writes when a script connects to the cluster.
 	used string
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
@@ -334,6 +333,9 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 	if l.drill, err = newDrill(l.cmd.Drill, l.cmd.Dir); err != nil {
 		return fmt.Errorf("--drill: %w", err)
 	}
+	l.exchangeSaves()
+	inTime, cancel := l.cmd.scriptsTime(ctx)
+	defer cancel()
 	ended := l.startScripts(ctx, command)
 	select {
 	case x := <-l.parts.Failed:
@@ -349,7 +351,8 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 		if !l.cmd.joins() {
 			l.out.say("stopping at a checkpoint; a second Ctrl-C aborts")
 		}
-		l.endScripts(context.Background(), ended)
+		l.endScripts(context.Background(), inTime, ended)
+		l.warnOfUnsaved()
 		err = cli.ErrStopped
 	}
 	if err == nil && l.cmd.Nproc > 1 && l.noneJoined(ctx) {
@@ -376,8 +379,9 @@ func (l *launcher) warnNoneJoined() {
 }
 
 // endScripts ends the scripts after a signal. It stops synchronous jobs first, while their workers can still complete
-// the current step. DiLoCo workers need no such stop: they send their last updates when they get SIGTERM.
-func (l *launcher) endScripts(ctx, ended context.Context) {
+// the current step. DiLoCo workers need no such stop: they send their last updates when they get SIGTERM. The leader of
+// a finished job may save until inTime ends.
+func (l *launcher) endScripts(ctx, inTime, ended context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ended, cancel)()
@@ -387,6 +391,7 @@ func (l *launcher) endScripts(ctx, ended context.Context) {
 		case <-time.After(exitGrace):
 		}
 	}
+	l.awaitOwnSaves(inTime)
 	l.parts.Dismiss()
 	<-ended.Done()
 }

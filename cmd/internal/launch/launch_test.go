@@ -40,7 +40,6 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"run it on one machine":            func(c *Cmd) { c.Drill, c.Host = []int{3}, "127.0.0.1" },
 		"--replicas 3: want 1 or 2":        func(c *Cmd) { c.Replicas = 3 },
 		"--replicas 2 needs two servers":   func(c *Cmd) { c.Replicas = 2 },
-		"--notice is the time":             func(c *Cmd) { c.Notice = new(time.Minute) },
 		"--notice -1s: want":               func(c *Cmd) { c.Notice, c.Machines = new(-time.Second), "127.0.0.1,127.0.0.2" },
 		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = new(-1) },
 		"--step-timeout 5ms: want 1s":      func(c *Cmd) { c.StepTimeout = new(5 * time.Millisecond) },

@@ -27,6 +27,19 @@ func (c *Cmd) notice() time.Duration {
 	return *c.Notice
 }
 
+// scriptsTime returns a context that ends when the scripts have used up their part of the notice after a signal.
+func (c *Cmd) scriptsTime(signalled context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	stop := context.AfterFunc(signalled, func() {
+		admin.Sleep(ctx, c.notice()-scriptsExitTime)
+		cancel()
+	})
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
 // handOver moves the machine's shards and ranks to the others, and takes as long as the move does. The machine expects
 // to be lost at the given time. handOver returns early if the whole run has to stop.
 func (m *listed) handOver(own *scripts, lostAt time.Time) error {
@@ -43,6 +56,7 @@ func (m *listed) handOver(own *scripts, lostAt time.Time) error {
 	for ; open && admin.Sleep(stepping, 2*retryEvery); open = waits() {
 		line.Show(fmt.Sprintf("this machine's last step, as far as --notice %v allows", m.cmd.notice()))
 	}
+	m.awaitOwnSaves(own.inTime)
 	m.parts.Dismiss()
 	if own.ended != nil {
 		<-own.done()

@@ -41,7 +41,7 @@ func TestFailureOf(t *testing.T) {
 func raised(exception string) error { return &scriptError{errors.New("exit status 1"), exception} }
 
 func TestAStartKnowsWhatItHasServedAndLed(t *testing.T) {
-	p := &process{index: 1, folder: t.TempDir(), python: true}
+	p := &process{index: 1, folder: t.TempDir(), python: true, onEntry: func(*process, attach.Entry) {}}
 	p.begin()
 	for job, event := range map[string]attach.Event{"late": attach.Joined, "ranks": attach.Serves, "learner": attach.Trained, "told": attach.Led} {
 		p.journal.Add(attach.Entry{Event: event, Job: job})

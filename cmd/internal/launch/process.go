@@ -60,9 +60,12 @@ type process struct {
 	python bool   // The program is a Python script, so it has a journal when it trains.
 	name   string // the launcher's lasting name
 
+	onEntry func(*process, attach.Entry) // is called once with each entry of the journals
+
 	// Only the goroutine that runs the process uses these fields.
 	starts   int
 	journal  attach.Journal
+	seen     int       // the number of its entries that onEntry has got
 	joinedAt time.Time // when the present start began to train; zero if it has not
 	reused   string    // the job of the last event [attach.Reused]
 	served   []string  // the jobs that the present start has trained
@@ -93,6 +96,7 @@ func (p *process) snapshot() processState {
 // begin prepares a start of the process, and returns the environment variables of that start.
 func (p *process) begin() []string {
 	p.starts++
+	p.seen = 0
 	p.served = nil
 	p.led = nil
 	p.joinedAt = time.Time{}
@@ -159,6 +163,9 @@ func (p *process) readJournal() (timeout error) {
 	jobs := map[string]attach.Entry{}
 	entries := p.journal.Entries()
 	p.noteLoads(entries)
+	for ; p.seen < len(entries); p.seen++ {
+		p.onEntry(p, entries[p.seen])
+	}
 	for _, e := range entries {
 		switch e.Event {
 		case attach.Reused:

@@ -77,7 +77,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
 		"RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 		"TRUSTED_NETWORK": c.TrustVariable(), "RUN_TRUSTS": c.TrustVariable(),
-		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "",
+		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "", "RUN_LAST_SAVE": "",
 		"BUNDLE": c.bundleVariable(), "REPLICAS": c.replicasVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
@@ -121,8 +121,8 @@ func (l *launcher) sayReused() {
 		"give the experiment a job of its own with --job NAME%s", *name, fresh)
 }
 
-// startScripts starts the copies of the script. The returned context is canceled when all have exited, and its cause is
-// the run's error, if there is one.
+// startScripts starts the copies of the script. The returned context is canceled when all have exited and the last
+// saves of their jobs are done or lost. Its cause is the run's error, if there is one.
 func (l *launcher) startScripts(ctx context.Context, command []string) context.Context {
 	env := l.environment(os.Environ(), runtime.GOMAXPROCS(0))
 	ended, end := context.WithCancelCause(context.Background())
@@ -136,6 +136,13 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		end(errors.Join(err, watcher.close(ctx)))
 		return ended
 	}
+	run := func(work context.Context, p *process, further ...string) error {
+		err := l.system.runScript(work, p, command, slices.Concat(env, l.cmd.ownVariables(p.index), l.brokerVariables(), p.begin(), further))
+		// A script that handles SIGTERM may exit with any status.
+		l.saves.noteExit(p, work.Err() == nil && (err == nil || ctx.Err() == nil && !wasKilled(err)))
+		return err
+	}
+	l.saves.noteStart()
 	ends := make([]scriptEnd, l.cmd.Nproc)
 	var running sync.WaitGroup
 	running.Add(len(ends))
@@ -143,10 +150,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		l.parts.Run(fmt.Sprintf("process %d", i), true, func(work context.Context) error {
 			defer running.Done()
 			p := watcher.processes[i]
-			ends[i] = l.keepTrying(ctx, watcher, p, func() error {
-				err := l.system.runScript(work, p, command, slices.Concat(env, l.cmd.ownVariables(i), l.brokerVariables(), p.begin()))
-				return watcher.shares.classify(p, err)
-			})
+			ends[i] = l.keepTrying(ctx, watcher, p, func() error { return watcher.shares.classify(p, run(work, p)) })
 			ends[i].led = p.led
 			if p.reused != "" {
 				l.reused.Store(&p.reused)
@@ -157,14 +161,19 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 	go watcher.run(ended)
 	// A scheduler may signal the scripts together with their launcher.
 	stopMarking := context.AfterFunc(ctx, func() { markLeaving(l.out, watcher.folder) })
-	go func() {
+	l.parts.Run("the scripts' end", true, func(work context.Context) error {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(work, cancel)()
+		lost := l.finishSaves(waiting, watcher.processes, ends, func(p *process, further ...string) error { return run(work, p, further...) })
 		stopMarking()
 		stopWorkers()
 		l.notFinite = lastNotFinite(watcher.processes)
 		failure := failureOf(ends, func(job string) bool { return l.hasLeader(ctx, job) })
-		end(cmp.Or(watcher.close(ctx), failure))
-	}()
+		end(cmp.Or(watcher.close(ctx), errors.Join(failure, lost)))
+		return nil
+	})
 	return ended
 }
 

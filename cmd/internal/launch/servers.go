@@ -26,6 +26,10 @@ type servers interface {
 	brokers() []string
 	// isConnected reports whether one of them answers.
 	isConnected() bool
+	// announce publishes a message to other launchers, which may miss it.
+	announce(subject string, data []byte)
+	// listen calls receive with each such message that matches the pattern, until the connection ends.
+	listen(pattern string, receive func(subject string, data []byte))
 }
 
 // natsServers implements [servers] over NATS.
@@ -53,6 +57,12 @@ func (s natsServers) rebalance(ctx context.Context, rec *job.Record) error {
 func (s natsServers) brokers() []string { return s.nc.Servers() }
 
 func (s natsServers) isConnected() bool { return s.nc.IsConnected() }
+
+func (s natsServers) announce(subject string, data []byte) { _ = s.nc.Publish(subject, data) }
+
+func (s natsServers) listen(pattern string, receive func(subject string, data []byte)) {
+	_, _ = s.nc.Subscribe(pattern, func(m *nats.Msg) { receive(m.Subject, m.Data) }) // It fails only if the connection has ended.
+}
 
 // stopJob is [follow.StopJob].
 func stopJob(ctx context.Context, s servers, rec *job.Record) (watch.Status, error) {

@@ -33,14 +33,25 @@ type memoryCluster struct {
 	store   authority.Authority
 	network *comm.Memory
 	nodes   sync.Map // a *cluster.Node for the name of each live server
+
+	subscribers sync.Map // has a *subscriber as each key
 }
 
 func (c *memoryCluster) hasMajority() bool { return 2*c.up.Load() > c.size }
 
 // memoryBroker implements [ownBroker].
-type memoryBroker struct{ close func() error }
+type memoryBroker struct {
+	close func() error
+	lags  *atomic.Bool
+}
 
-func (memoryBroker) Ready() error            { return nil }
+func (b memoryBroker) Ready() error {
+	if b.lags.Load() {
+		return errors.New("the broker lags")
+	}
+	return nil
+}
+
 func (memoryBroker) Clients() int            { return 0 }
 func (memoryBroker) ClientsNamed(string) int { return 0 }
 func (b memoryBroker) Close() error          { return b.close() }
@@ -61,7 +72,7 @@ func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 		return errors.Join(clients.Close(), routes.Close())
 	})
 	context.AfterFunc(b.alive, func() { end() })
-	return memoryBroker{end}, err
+	return memoryBroker{end, &b.lags}, err
 }
 
 // clusterNamed returns a cluster, which it creates if necessary. Revisions begin at the time, as with real brokers.

@@ -44,6 +44,8 @@ const (
 	crashes     fault = "crashes in every step"
 	computesNaN fault = "computes NaN"
 	failsToSave fault = "fails after the last step"
+
+	killedInSave fault = "is killed in the last save"
 )
 
 // noHost implements [workerHost] for scripts that have their own workers.
@@ -81,6 +83,8 @@ func (b *boot) runScript(ctx context.Context, p *process, _, env []string) error
 // exit returns the error of a process whose loop has ended with err.
 func (s script) exit(err error) error {
 	switch {
+	case wasKilled(err):
+		return err
 	case errors.Is(err, client.ErrHalted):
 		return raised("tributary.errors.Halted: " + err.Error())
 	case errors.Is(err, wire.ErrNotFinite):
@@ -114,6 +118,12 @@ func (s script) submit(ctx context.Context) error {
 }
 
 func (s script) train(ctx context.Context) error {
+	if s.w.saves.repeatable {
+		s.journal.Add(attach.Entry{Event: attach.Repeatable, Job: jobName})
+	}
+	if s.env["RUN_LAST_SAVE"] == jobName {
+		return s.save(ctx)
+	}
 	err := authority.ErrUnavailable
 	for errors.Is(err, authority.ErrUnavailable) && admin.Sleep(ctx, stepTime/2) {
 		err = s.submit(ctx)
@@ -134,6 +144,9 @@ func (s script) train(ctx context.Context) error {
 	for err == nil || errors.Is(err, client.ErrNotMine) || errors.As(err, new(*client.Rewound)) {
 		err = s.step(ctx, worker)
 	}
+	if errors.Is(err, client.ErrDone) && worker.First(ctx) {
+		return s.save(ctx)
+	}
 	return err
 }
 
@@ -143,6 +156,7 @@ func (s script) step(ctx context.Context, worker *client.Worker) error {
 		return err
 	}
 	s.checkWork(&work)
+	s.noteLead(ctx, worker, &work)
 	if s.fault.CompareAndSwap(crashesOnce, healthy) || s.fault.Load() == crashes {
 		s.kill()
 		return errors.New("the script has crashed")

@@ -35,6 +35,7 @@ type world struct {
 	floor   atomic.Uint64 // No script may get an earlier step.
 	reached atomic.Uint64 // the step that a script has got last
 	mayEnd  atomic.Bool   // The job has finished, or a command has stopped it.
+	saves   lastSaves
 
 	mu         sync.Mutex // guards the following fields
 	listeners  map[string]*listener
@@ -62,6 +63,7 @@ type boot struct {
 	said   strings.Builder // its console; guarded by w.mu
 
 	cluster atomic.Pointer[memoryCluster]
+	lags    atomic.Bool  // Its broker has not caught up with the others.
 	fault   atomic.Value // the [fault] of its scripts
 	steps   atomic.Int64 // counts the steps that its scripts have got
 }

@@ -16,6 +16,7 @@ import (
 	"tributary/cmd/internal/attach"
 	"tributary/comm"
 	"tributary/job"
+	"tributary/ledger"
 	"tributary/watch"
 )
 
@@ -38,6 +39,7 @@ type membership struct {
 	answers *nats.Subscription // answers on [launchSubject]
 	// foundEnded is true if the job's earlier launch was silent, and had no live worker, before this script joined.
 	foundEnded bool
+	leads      bool // in the latest work
 
 	mu      sync.Mutex
 	checked time.Time // when [membership.checkDisplaced] last read the experiment; guarded by mu
@@ -113,6 +115,28 @@ func (m *membership) onWait(ctx context.Context) func(string) {
 		m.Conn.Waiting(text)
 		go m.checkDisplaced(ctx) // The store may be slow, and must not delay the work. A refusal ends ctx.
 	}
+}
+
+// noteLead tells the launcher if the script takes the lead with this work. Federated rounds have no lasting leader.
+func (m *membership) noteLead(ctx context.Context, w *work) {
+	takes := w.Leads && (!m.leads || len(w.Gained) > 0)
+	m.leads = w.Leads
+	if !takes || m.record.Spec.IsFederated() {
+		return
+	}
+	if state, err := m.worker.Ledger(ctx); err == nil {
+		m.Journal.Add(attach.Entry{Event: attach.Leads, Job: m.record.Name, Leader: LeadingWorker(&state)})
+	}
+}
+
+// LeadingWorker returns the name of the worker that has the first rank of a job, or "".
+func LeadingWorker(s *ledger.State) string {
+	for rank := range s.Ranks {
+		if holder, ok := s.Member(rank); ok && s.In(rank) {
+			return holder.Worker
+		}
+	}
+	return ""
 }
 
 // leaderKey is the suffix of [admin.DataKey] under which a job keeps the launch and task that led its last step.

@@ -47,6 +47,7 @@ func (l *loop) pull(ctx context.Context, _ *attach.None) (_ *work, err error) {
 	}
 	w := &work{Step: l.now.Step, Version: l.now.Version, Ranks: l.now.Ranks, Gained: l.now.Gained, Needs: needs(l.worker.Plan().Rule, l.now.Roles)}
 	w.Leads = l.steps.First(ctx)
+	l.membership.noteLead(ctx, w)
 	l.states.dropShares()
 	l.rules.requestCopies(w)
 	if w.Params, err = l.mapParams(l.now.Params); err != nil {

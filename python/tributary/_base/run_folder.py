@@ -1,6 +1,8 @@
 """The folder that the scripts of one `tributary run` share. It lasts through their restarts, until the launch ends."""
 
+import contextlib
 import hashlib
+import json
 import os
 from typing import Optional
 
@@ -21,3 +23,9 @@ def is_first_time(*key: object) -> bool:
     except OSError as e:  # A cleaner of temporary files may have removed the folder.
         return not isinstance(e, FileExistsError)
     return True
+
+
+def tell_launcher(event: str, job: str) -> None:
+    """Appends an event to this process's journal, which cmd/internal/attach/journal.go describes."""
+    with contextlib.suppress(KeyError, OSError), open(os.environ["TRIBUTARY_RUN_JOURNAL"], "a") as journal:
+        journal.write(json.dumps({"event": event, "job": job}) + "\n")

@@ -12,9 +12,10 @@ import tempfile
 import zlib
 
 from .._base import launchers
+from .._base.run_folder import tell_launcher
 from . import machines
 from .job_queries import describe
-from .leading import keep_lead, leads_late
+from .leading import keep_lead, leads_late, unsaved_job
 
 log = logging.getLogger("tributary")
 
@@ -52,8 +53,20 @@ def note_lead(job: str) -> None:
     """Takes note that this process leads a job that has finished."""
     if "TRIBUTARY_RUN_FOLDER" in os.environ:  # tributary run removes the marks of a process that fails.
         _write_mark(_mark(job), os.getpid())
+        tell_launcher("led", job)
+        machines.note_lead(True)
     elif path := _mark(job):
         atexit.register(_write_mark, path, os.getpid())
+
+
+def allow_repeat(job: str) -> None:
+    """Lets `tributary run` start the script once more if the job's leader is lost after the last step."""
+    tell_launcher("repeatable", job)
+
+
+def repeats_last_save(job: str) -> bool:
+    """Reports whether this process was started for that reason."""
+    return unsaved_job() == job
 
 
 def lead_last(job: str, connection: dict, finished: bool) -> None:
@@ -72,6 +85,8 @@ def _led_on_other_machine(job: str, connection: dict) -> bool:
 
 def has_had_leader(job: str, connection: dict) -> bool:
     """Reports whether another process of this launch has led the finished job."""
+    if unsaved_job():
+        return not repeats_last_save(job)
     try:
         with open(_mark(job)) as file:
             led = file.read() != _process()
@@ -84,7 +99,8 @@ def has_had_leader(job: str, connection: dict) -> bool:
 
 def leads_finished(job: str, connection: dict) -> bool:
     """Reports whether this process leads a job that had finished before it came."""
-    leads = not machines.follows() and leads_late(job, connection) and not has_had_leader(job, connection)
+    may_lead = repeats_last_save(job) or not machines.follows()
+    leads = may_lead and leads_late(job, connection) and not has_had_leader(job, connection)
     if leads:
         note_lead(job)
     return leads

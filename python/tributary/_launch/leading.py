@@ -113,6 +113,14 @@ def beside(folder: str) -> str:
     return parent if os.access(parent, os.W_OK) else folder
 
 
+def unsaved_job() -> str:
+    """Returns the job whose last save `tributary run` has started this process to repeat, or "".
+
+    Such a process ignores locks, because those of a lost machine can last for minutes.
+    """
+    return os.environ.get("TRIBUTARY_RUN_LAST_SAVE", "")
+
+
 def claim_folder(folder: str) -> bool:
     """Makes this process the one that writes a finished job's results to a folder, unless another process is."""
     folder = os.path.realpath(folder)
@@ -122,7 +130,7 @@ def claim_folder(folder: str) -> bool:
     file = _lasting(os.path.join(place, f".tributary-{os.path.basename(folder)}.claim"), temporary=True)
     if not file.claim():
         file.release()
-        return False
+        return bool(unsaved_job())
     return True
 
 
@@ -147,4 +155,4 @@ def leads_late(job: str, connection: dict) -> bool:
     The launcher's first process does, unless
     the process that led the last step still runs.
     """
-    return launchers.is_first() and keep_lead(job, connection)
+    return bool(unsaved_job()) or (launchers.is_first() and keep_lead(job, connection))
