@@ -2,6 +2,8 @@
 
 import csv
 import importlib.util
+import io
+import logging
 import multiprocessing
 import os
 import pathlib
@@ -20,6 +22,7 @@ from test_epochs import Jobs, network, numbered, warnings as logged
 AVAILABLE = all(map(importlib.util.find_spec, ("accelerate", "pytorch_lightning", "transformers")))
 if AVAILABLE:
     import accelerate
+    import tqdm
     import transformers
 
     import lit
@@ -93,7 +96,38 @@ class Logs(Jobs):
         self.assertEqual((set(self.log()), self.log().count("started")), ({"started", *map(str, range(STEPS))}, 2))
 
     def test_trackers_that_the_script_skips(self):
-        self.assert_warned(self.take_over(lambda: self.accelerated(guarded=True)), "init_trackers() in every process")
+        early, late = self.take_over(lambda: self.accelerated(guarded=True))
+        self.assertRegex(early, r"would end if it took the lead: .*init_trackers\(\) in every process")
+        self.assertIn("takes the lead without trackers", late)
+
+    def test_log_level_and_bars_follow_the_lead(self):
+        own = logging.getLogger("script")
+
+        class Notes(transformers.TrainerCallback):
+            def on_step_begin(self, args, state, control, **_):
+                maybe_die(state.global_step, state.is_world_process_zero)
+                with transformers.logging.tqdm(total=1, file=io.StringIO()) as bar:
+                    append((state.is_world_process_zero, own.level, transformers.logging.get_verbosity(), not bar.disable))
+
+        def script():
+            transformers.logging.disable_default_handler()
+            transformers.logging.enable_progress_bar()
+            transformers.logging.set_verbosity_info()  # The examples of transformers begin like this.
+            args = llama.arguments("out", max_steps=4)
+            own.setLevel(args.get_process_log_level())
+            llama.Trainer(model, args, train_dataset=llama.examples(), data_collator=llama.collate, callbacks=[Notes()],
+                          job="levels", ranks=2, job_options={"settings": {"workers": 2}}).train()
+
+        model = llama.llama()
+        self.take_over(script)
+        self.assertEqual(set(self.log()), {"(True, 20, 20, True)", "(False, 30, 30, False)"})
+
+    def test_a_warning_starts_below_a_bar(self):
+        console = io.StringIO()
+        with mock.patch.object(logging.getLogger("tributary"), "handlers", [logging.StreamHandler(console)]):
+            with tqdm.tqdm(total=2, file=console, disable=False):
+                logging.getLogger("tributary").warning("news")
+        self.assertIn("]\nnews\n", console.getvalue())
 
     def test_callbacks_of_trainer(self):
         class Opens(transformers.TrainerCallback):

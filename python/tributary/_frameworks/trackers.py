@@ -13,6 +13,7 @@ class Trackers:
         self._skipped: list[tuple[Callable, weakref.ref, tuple, dict]] = []
         self._accelerator: Callable[[], Any] = type(None)
         self._job = ""
+        self._checked = False
         self._warn = WarnOnce()
 
     def watch(self, job: str, accelerator: object) -> None:
@@ -32,10 +33,22 @@ class Trackers:
             owner = reference()
             if owner is not None and owner.is_main_process:
                 function(owner, *args, **kwargs)
+        if self._lacks_trackers() and self._accelerator().is_main_process:
+            self._advise("this process takes the lead without trackers, so accelerator.log() writes nothing")
+
+    def check_follower(self) -> None:
+        """Warns at the first step of a process that does not lead, if it could not continue the trackers."""
+        if not self._checked and self._lacks_trackers() and self._accelerator().process_index == 0:
+            self._advise("this process has not started the trackers, so their curves would end if it took the lead")
+        self._checked = True
+
+    def _lacks_trackers(self) -> bool:
         accelerator = self._accelerator()
-        if getattr(accelerator, "log_with", None) and accelerator.is_main_process and not accelerator.trackers:
-            self._warn(
-                "job %r: this process takes the lead without trackers, so accelerator.log() writes nothing: "
-                "call accelerator.init_trackers() in every process, and not under if accelerator.is_main_process",
-                self._job,
-            )
+        return bool(getattr(accelerator, "log_with", None)) and not accelerator.trackers and not self._skipped
+
+    def _advise(self, problem: str) -> None:
+        self._warn(
+            f"job %r: {problem}: "
+            "call accelerator.init_trackers() in every process, and not under if accelerator.is_main_process",
+            self._job,
+        )
