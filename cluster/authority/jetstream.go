@@ -34,7 +34,7 @@ type JetStreamOptions struct {
 	// Bucket is letters, digits, '-' and '_'; default "tributary".
 	Bucket string
 	// Replicas, 1 to 5, is how many servers hold the bucket; default: all,
-	// at most 3. Only used when the bucket is created.
+	// at most 3, or 5 in a run of five or more machines. Only used when the bucket is created.
 	Replicas int
 	// Limit bounds calls whose context has no deadline; default 5 s, in a cluster 20 s.
 	Limit time.Duration
@@ -136,7 +136,7 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 		return nil
 	})
 	if j.clustered && errors.Is(err, ErrUnavailable) {
-		err = fmt.Errorf("%w; the store needs a majority of the brokers, and three when it is new: start them, or try again after their election", err)
+		err = fmt.Errorf("%w; the store needs a majority of the brokers, and all its replicas when it is new: start them, or try again after their election", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("coordination store: open bucket %q: %w", o.Bucket, err)

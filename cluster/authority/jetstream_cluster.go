@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"tributary/comm"
 	"tributary/internal/quota"
+	"tributary/internal/runstore"
 )
 
 const (
@@ -37,7 +39,9 @@ const (
 
 // create creates the stream, by default with one replica per server, up to maxReplicas. This module's brokers announce
 // the planned size of their cluster; with other NATS servers, create tries fewer replicas until it succeeds.
+// The name of a run's cluster may ask for more than maxReplicas.
 func (j *JetStream) create(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	cfg.Replicas = cmp.Or(cfg.Replicas, runstore.Replicas(j.nc.ConnectedClusterName()))
 	if cfg.Replicas > 0 || j.nc.ConnectedClusterName() == "" {
 		return j.createWithinLimits(ctx, cfg)
 	}

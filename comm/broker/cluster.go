@@ -36,7 +36,7 @@ type Cluster struct {
 	FixedNames bool
 }
 
-// maxBrokers is the maximum size of a cluster. Brokers beyond the third only carry messages.
+// maxBrokers is the maximum size of a cluster. Brokers without a replica of the store only carry messages.
 const maxBrokers = 15
 
 // validate returns an error that lists all problems in c and in the broker's name.
@@ -91,13 +91,25 @@ func (o Options) clustered(s *server.Options) *server.Options {
 // memberFile is the file that records which broker and cluster a store belongs to. A standalone broker has none.
 const memberFile = "cluster"
 
+// memberLine is the content of the memberFile.
+const memberLine = "broker %s of cluster %s"
+
+// StoreCluster returns the name of the cluster to which the store in dir belongs, or "" if dir names none.
+func StoreCluster(dir string) (name string) {
+	text, _ := os.ReadFile(filepath.Join(dir, memberFile)) // Start reports a file that cannot be read.
+	if _, err := fmt.Sscanf(string(text), memberLine, new(string), &name); err != nil {
+		return ""
+	}
+	return name
+}
+
 // claimStore records that the store directory belongs to this broker, or returns an error if it belongs to another.
 // NATS would otherwise delete data that its cluster does not know, or serve one replica as the whole store.
 func (o Options) claimStore() error {
 	const alone = "a broker without a cluster"
 	is := alone
 	if o.Cluster.Name != "" {
-		is = fmt.Sprintf("broker %s of cluster %s", o.Name, o.Cluster.Name)
+		is = fmt.Sprintf(memberLine, o.Name, o.Cluster.Name)
 	}
 	file := filepath.Join(o.StoreDir, memberFile)
 	text, err := os.ReadFile(file)

@@ -116,7 +116,10 @@ func (w *world) majority() []*machine {
 	if len(w.machines) == 2 {
 		return w.machines[:1]
 	}
-	return w.shuffled(w.machines[:3])[:2]
+	if len(w.machines) < 5 {
+		return w.shuffled(w.machines[:3])[:2]
+	}
+	return w.shuffled(w.machines[:5])[:3]
 }
 
 // operator returns the link of a command.

@@ -33,7 +33,7 @@ func TestIdleLaunchersOnlyPing(t *testing.T) {
 		first, last := all[0], all[size-1]
 		first.messages, first.pings, last.messages = 0, 0, 0
 		w.pass(10 * time.Second)
-		if last.messages > 10*2*3 || first.messages != first.pings || !w.trains() {
+		if last.messages > 10*2*w.brokers || first.messages != first.pings || !w.trains() {
 			t.Errorf("%d machines in 10 s: the last has %d messages, and the first %d beside pings", size, last.messages, first.messages-first.pings)
 		}
 	}
@@ -211,8 +211,11 @@ func (w *world) recover() {
 func playSeeds(t *testing.T, from, to uint64) {
 	for seed := from; seed < to; seed++ {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			w := newWorld(t, seed, 3+int(seed%4))
+			w := newWorld(t, seed, 3+int(seed%6))
 			w.shared = w.draw.IntN(2) == 0
+			if w.draw.IntN(3) == 0 {
+				w.storeEarlierRun()
+			}
 			w.startAll()
 			w.awaitTraining()
 			for range 4 {

@@ -124,7 +124,7 @@ func (m Machine) explain(name string, err error) error {
 
 // KeyHolder returns the place of another machine near the start of the list whose launcher has keys, or -1.
 func (p *Peers) KeyHolder() int {
-	others := min(3, len(p.machine.List)) - 1
+	others := min(maxBrokers, len(p.machine.List)) - 1
 	found := make(chan int, others)
 	for place := 1; place <= others; place++ {
 		p.running.Go(func() {

@@ -14,6 +14,8 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/rundir"
+	"tributary/comm/broker"
+	"tributary/internal/runstore"
 )
 
 // Folder is one machine's part of a run's folder, which other machines may share.
@@ -110,6 +112,9 @@ func (f Folder) Notes() (map[int]Note, error) {
 		if json.Unmarshal(text, &note) != nil {
 			return nil, fmt.Errorf("%s is damaged: replace it with that of another machine", f.state(e.Name()))
 		}
+		if note.Plan.Brokers == 0 { // Release 0.8.0 rewrites the note before it refuses a store of five brokers.
+			note.Plan.Brokers = runstore.Replicas(broker.StoreCluster(f.state(BrokerName(number - 1))))
+		}
 		notes[number-1] = note
 	}
 	if _, noted := notes[0]; !noted {
@@ -123,7 +128,7 @@ func (f Folder) Notes() (map[int]Note, error) {
 // Holding describes the folder, which has the given notes, to the other machines.
 func (f Folder) Holding(notes map[int]Note) (h Holding) {
 	for _, note := range notes {
-		if note.Plan.Store > h.Plan.Store {
+		if note.Plan.compare(h.Plan) > 0 {
 			h.Plan = note.Plan
 		}
 		if !slices.Contains(h.Runs, note.Plan.Run) {

@@ -104,17 +104,6 @@ func parseEntry(entry string) (string, error) {
 	return "", fmt.Errorf("%.60q is not the name or address of one machine", entry)
 }
 
-// Brokers returns the number of machines, from the start of the list, that run a broker.
-func (l List) Brokers() int {
-	if len(l) < 3 {
-		return 1
-	}
-	return 3
-}
-
-// Majority returns the number of brokers that the store needs.
-func (l List) Majority() int { return l.Brokers()/2 + 1 }
-
 // Names returns the machines at the given places, for use in a sentence.
 func (l List) Names(places []int) string {
 	names := make([]string, len(places))

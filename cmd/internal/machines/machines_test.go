@@ -194,7 +194,7 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 	expect("1.0", own, "training")
 	expect("1.1", own, "refused: "+list[0]+" has version 1.0, and this machine has 1.1")
 	expect("1.0", newKeys(), "has other keys")
-	first.ReleasePorts()
+	first.ReleasePorts(BrokerPort, ServerPort, RoutePort)
 	expect("1.0", own, "port 24222 of "+list[0]+" is closed")
 	if err := first.Status().Cause; err != nil {
 		t.Errorf("a launcher that trains has yielded: %v", err)

@@ -56,8 +56,13 @@ func (p *Peers) takePorts(count int) error {
 	return err
 }
 
-// ReleasePorts frees the ports of the broker and the server.
-func (p *Peers) ReleasePorts() { closeAll(p.listeners[:LauncherPort]) }
+// ReleasePorts frees some of the machine's ports, such as [ServerPort]. A machine without a broker keeps the broker's
+// ports, because a new launcher may check them before it has learned the number of brokers.
+func (p *Peers) ReleasePorts(ports ...int) {
+	for _, port := range ports {
+		p.listeners[port].Close() // It fails only if the listener is closed already.
+	}
+}
 
 // Connect begins the exchange. Both ends of each connection must have the certificate in config.
 func (p *Peers) Connect(config *tls.Config) {
@@ -84,7 +89,7 @@ func (p *Peers) Finish(end End, failed bool) { p.change(func(a *agreement) { a.f
 
 // MeetAgain returns to the handshake, after the broker and the server have ended.
 func (p *Peers) MeetAgain(holds Holding) error {
-	p.ReleasePorts()
+	p.ReleasePorts(BrokerPort, ServerPort, RoutePort)
 	if err := p.takePorts(LauncherPort); err != nil {
 		return err
 	}

@@ -38,12 +38,9 @@ func (m Machine) At(hosts List) Machine {
 	return m
 }
 
-// HasBroker reports whether the machine runs a broker.
-func (m Machine) HasBroker() bool { return m.Place < m.List.Brokers() }
-
 // BrokerAddresses returns the given port, such as [RoutePort], of each machine that runs a broker.
-func (m Machine) BrokerAddresses(port int) (addresses []string) {
-	for _, host := range m.List[:m.List.Brokers()] {
+func (m Machine) BrokerAddresses(s Status, port int) (addresses []string) {
+	for _, host := range s.Hosts[:s.View.Brokers()] {
 		addresses = append(addresses, m.address(host, port))
 	}
 	return addresses

@@ -17,11 +17,11 @@ var errTriedOnce = errors.New("parts of the checkpoint are missing again, and th
 
 // obstacle returns why the run cannot continue although every place is taken, or nil. It also returns for how long that
 // may be part of a normal start: a launcher must first be admitted, and a server must first list its files.
-func (v View) obstacle(l List) (grace time.Duration, why error) {
-	switch {
-	case v.Any(func(s State) bool { return !s.isPresent() || s.Phase == Leaving || s.Ends() || s.Reached < l.Brokers() }):
+func (v View) obstacle() (grace time.Duration, why error) {
+	switch brokers := v.Brokers(); {
+	case v.Any(func(s State) bool { return !s.isPresent() || s.Phase == Leaving || s.Ends() || s.Reached < brokers }):
 		return 0, nil
-	case !v.HasMajority(l):
+	case !v.HasMajority():
 		return patience, errStoreLost
 	case len(v.Where(State.Stays)) == len(v) && v.Any(func(s State) bool { return s.LacksParts && s.Job != "" }):
 		return 2 * patience, errPartsLost
@@ -30,9 +30,9 @@ func (v View) obstacle(l List) (grace time.Duration, why error) {
 }
 
 // lostStore returns the brokers' places at which machines without a store wait, if these are the majority.
-func (v View) lostStore(l List) []int {
-	empty := v[:l.Brokers()].Where(func(s State) bool { return s.Phase == Meeting && !s.Holds.Store })
-	if len(empty) < l.Majority() {
+func (v View) lostStore() []int {
+	empty := v[:v.Brokers()].Where(func(s State) bool { return s.Phase == Meeting && !s.Holds.Store })
+	if len(empty) < v.Majority() {
 		return nil
 	}
 	return empty
@@ -49,7 +49,7 @@ func (a *agreement) lookForObstacle() error {
 	if a.own.Recovered && a.view.Any(func(s State) bool { return s.Advanced }) {
 		a.update(func(s *State) { s.Recovered = false })
 	}
-	grace, why := a.view.obstacle(a.hosts)
+	grace, why := a.view.obstacle()
 	if why == nil || why != a.obstacle {
 		a.obstacle = why
 		a.unobstructed = a.now

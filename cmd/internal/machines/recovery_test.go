@@ -62,7 +62,7 @@ func TestRunsRecoverWithoutAPerson(t *testing.T) {
 		"all but one machine get a notice": {[]int{0, 1, 2, 3}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, all := trainedFor(t, 5, nil)
+			w, all := trainedFor(t, 5, (*world).storeEarlierRun)
 			var lost []*launcher
 			for _, place := range c.places {
 				lost = append(lost, all[place])
@@ -88,7 +88,7 @@ func TestRunsRecoverWithoutAPerson(t *testing.T) {
 
 // stopWithPartsOn signals the first machines, and leaves all parts of the stop's checkpoint on one disk. Copies are slow.
 func stopWithPartsOn(t *testing.T, signals, holder int) (*world, []*launcher) {
-	w, all := trainedFor(t, 5, nil)
+	w, all := trainedFor(t, 5, (*world).storeEarlierRun)
 	w.copyTime = 3 * time.Second
 	for _, l := range all[:signals] {
 		w.signal(l)

@@ -30,6 +30,15 @@ func (r *relay) report(l *link, s State) {
 	r.claims[l.place] = claims
 }
 
+// dismiss disconnects all launchers. They have expected a broker on this machine, but the run has fewer brokers.
+func (r *relay) dismiss(n *links) {
+	for _, c := range slices.Concat(r.claims...) {
+		if !c.link.closed {
+			n.close(c.link)
+		}
+	}
+}
+
 // publish sends the connected launchers what has changed. It disconnects those that were replaced, and their next
 // handshake tells them so.
 func (r *relay) publish(n *links, known holders) {

@@ -23,18 +23,19 @@ func (x *exchange) lookUp() {
 // worthCalling returns the addresses that this launcher should greet, besides the relays' addresses.
 func (x *exchange) worthCalling() (hosts List) {
 	known := map[string]bool{x.cfg.Name(): true}
+	reachesMajority := x.own.Reached >= x.view.Majority()
 	for place, s := range x.view {
-		if place < len(x.contacts) || s.isPresent() && x.own.Reached >= x.cfg.List.Majority() {
+		if place < len(x.contacts) || s.isPresent() && reachesMajority {
 			known[x.hosts[place]] = true
 		}
-		if x.cfg.HasBroker() && !s.isPresent() { // It may not know this machine's address.
+		if x.hasBroker() && !s.isPresent() { // It may not know this machine's address.
 			hosts = append(hosts, x.hosts[place])
 		}
 		if x.own.Phase == Meeting && !s.hasStarted() && place != x.cfg.Place { // The list or the holder may be outdated.
 			hosts = append(hosts, x.cfg.List[place], x.holders[place].Host)
 		}
 	}
-	if x.own.Reached < x.cfg.List.Majority() {
+	if !reachesMajority {
 		hosts = slices.Concat(hosts, x.cfg.Notes[x.cfg.Place].hostsFor(x.cfg.List), x.hosts)
 	}
 	hosts = slices.DeleteFunc(hosts, func(host string) bool { return known[host] })

@@ -94,7 +94,7 @@ func (a *agreement) admitted() bool {
 			votes++
 		}
 	}
-	return votes >= a.hosts.Majority()
+	return votes >= a.view.Majority()
 }
 
 // adopt starts a new term of this launcher's place, with the plan.
@@ -156,7 +156,7 @@ func (a *agreement) awaited() string {
 	switch {
 	case errors.Is(why, errClosedPort), missing == nil && why != nil:
 		return fmt.Sprintf("a connection: %v; %s", why, a.portsAdvice())
-	case missing == nil && v.Any(State.hasPlan) && !v.HasMajority(a.hosts):
+	case missing == nil && v.Any(State.hasPlan) && !v.HasMajority():
 		return names(v.Where(State.hasPlan)) + " to give up the lost brokers, and to restore the job with this machine"
 	case missing == nil:
 		cut := v.Where(func(s State) bool { return s.Reached < len(a.contacts) })

@@ -107,7 +107,7 @@ func (w *world) save(l *launcher) {
 	for _, x := range servers {
 		d := w.diskOf(x)
 		d.parts = slices.DeleteFunc(d.parts, func(p modelPart) bool { return p.step < j.step-checkpointEvery })
-		if x.cfg.HasBroker() && !x.signalled && d.backup.step == 0 {
+		if w.hasBroker(x) && !x.signalled && d.backup.step == 0 {
 			d.backup = j.saved
 		}
 	}
@@ -132,7 +132,7 @@ func (w *world) uncopied(l *launcher) (parts []modelPart) {
 // copyPart gives one part of l's disk a further copy, if the time for that has passed.
 func (w *world) copyPart(l *launcher) {
 	parts, keepers := w.uncopied(l), w.keepersWith(l)
-	if parts == nil || !slices.ContainsFunc(w.serversWith(l), func(x *launcher) bool { return x.cfg.HasBroker() }) {
+	if parts == nil || !slices.ContainsFunc(w.serversWith(l), func(x *launcher) bool { return w.hasBroker(x) }) {
 		l.copiedAt = w.now
 		return
 	}

@@ -14,12 +14,13 @@ import (
 // world runs the agreements of launchers in virtual time, on one goroutine. It has models of the network, of the
 // folders, of the job (world_job_test.go), and of what launchers do with their duties.
 type world struct {
-	t      *testing.T
-	draw   *rand.Rand
-	now    time.Duration
-	list   List // with the latest machine that was started for each place
-	shared bool
-	config Config // the flags
+	t       *testing.T
+	draw    *rand.Rand
+	now     time.Duration
+	list    List // with the latest machine that was started for each place
+	shared  bool
+	brokers int    // that the run must have
+	config  Config // the flags
 
 	launchers      []*launcher // that have not exited
 	notes          map[string]Note
@@ -71,11 +72,27 @@ func newWorld(t *testing.T, seed uint64, size int) *world {
 	w := &world{t: t, draw: rand.New(rand.NewPCG(seed, 0)), notes: map[string]Note{}, skews: map[string]time.Duration{},
 		disks: map[string]*disk{}, jobs: map[int64]*modelJob{},
 		cuts: map[[2]string]time.Duration{}, config: Config{Wait: 30 * time.Second, Limit: 5 * time.Minute, UntilFinished: true}}
+	w.brokers = []int{1: 1, 2: 1, 3: 3, 4: 3, 5: 5}[min(size, 5)]
 	for range size {
 		w.list = append(w.list, w.newHost())
 	}
 	return w
 }
+
+// storeEarlierRun gives the machines the folders of a run of release 0.8.0.
+func (w *world) storeEarlierRun() {
+	w.brokers = min(w.brokers, 3)
+	w.run = 1
+	w.jobs[1] = &modelJob{known: true, end: Stopped}
+	plan := Plan{Run: 1, Store: 1, Size: len(w.list), Trainers: len(w.list), Ranks: 1}
+	for place := range w.list {
+		w.notes[w.folder(Machine{List: w.list, Place: place})] = Note{Plan: plan, End: Stopped, Term: 2}
+	}
+}
+
+func (w *world) hasBroker(l *launcher) bool { return l.cfg.Place < w.brokers }
+
+func (w *world) majority() int { return w.brokers/2 + 1 }
 
 func hostNumber(n int) string { return fmt.Sprint("h", n) }
 
@@ -113,7 +130,7 @@ func (w *world) holding(m Machine) (h Holding) {
 			h.Plan = note.Plan
 		}
 	}
-	h.Own, h.Store, h.Term = has, has && m.HasBroker() && own.Plan.Store == h.Plan.Store, own.Term
+	h.Own, h.Store, h.Term = has, has && m.Place < w.brokers && own.Plan.Store == h.Plan.Store, own.Term
 	h.StoppedTerm = own.StoppedTerm
 	return h
 }
@@ -292,17 +309,20 @@ func (w *world) checkAdmission(l *launcher) {
 		w.fail("%s has started the run over", l.host)
 	}
 	w.run = l.own.Plan.Run
+	if got := l.own.Plan.BrokerCount(); got != w.brokers || l.view.Brokers() != got {
+		w.fail("%s plans %d brokers and counts %d, want %d", l.host, got, l.view.Brokers(), w.brokers)
+	}
 	for _, old := range w.launchers {
 		if old == l || old.cfg.Place != l.cfg.Place || !old.own.hasStarted() || old.own.Store != l.own.Store {
 			continue
 		}
 		witnesses := 0
 		for _, b := range w.launchers {
-			if b.cfg.HasBroker() && b.cfg.Place != l.cfg.Place && w.now < max(b.began, w.healed(old, b))+dialTimeout+2*pingEvery {
+			if w.hasBroker(b) && b.cfg.Place != l.cfg.Place && w.now < max(b.began, w.healed(old, b))+dialTimeout+2*pingEvery {
 				witnesses++
 			}
 		}
-		if witnesses < w.list.Majority() || old.own.Term >= l.own.Term {
+		if witnesses < w.majority() || old.own.Term >= l.own.Term {
 			w.fail("%s has displaced %s, which only %d brokers miss, or which has a later term", l.host, old.host, witnesses)
 		}
 	}
@@ -312,11 +332,11 @@ func (w *world) checkAdmission(l *launcher) {
 func (w *world) reachesStore(l *launcher) bool {
 	places := map[int]bool{}
 	for _, b := range w.launchers {
-		if b.cfg.HasBroker() && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now {
+		if w.hasBroker(b) && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now {
 			places[b.cfg.Place] = true
 		}
 	}
-	return len(places) >= w.list.Majority()
+	return len(places) >= w.majority()
 }
 
 // obey takes a launcher's next step.
@@ -338,7 +358,7 @@ func (w *world) obey(l *launcher) {
 		l.meetAgain(w.holding(l.cfg.Machine))
 	case l.own.Locked && w.find(holdsLock) == nil:
 		l.update(func(s *State) { s.Locked, s.Holds = false, w.holding(l.cfg.Machine) })
-	case duty == Stop && (!l.view.HasMajority(l.hosts) || l.view.Any(func(s State) bool { return s.LacksParts })):
+	case duty == Stop && (!l.view.HasMajority() || l.view.Any(func(s State) bool { return s.LacksParts })):
 		l.finish("", false)
 	case duty == Wait || !w.reachesStore(l):
 	case duty == Stop:
@@ -383,7 +403,7 @@ func (w *world) await(what string, within time.Duration, holds func() bool) {
 func (w *world) trains() bool {
 	return w.job().end == "" && len(w.launchers) == len(w.list) && w.find(func(l *launcher) bool {
 		first := w.launchers[0]
-		return len(l.view.In(Training)) < len(w.list) || l.status.Duty != Work || l.stale || l.own.Reached < w.list.Brokers() ||
+		return len(l.view.In(Training)) < len(w.list) || l.status.Duty != Work || l.stale || l.own.Reached < w.brokers ||
 			l.own.LacksParts || l.own.Plan.Store != first.own.Plan.Store || !slices.Equal(l.hosts, first.hosts)
 	}) == nil
 }

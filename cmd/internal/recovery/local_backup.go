@@ -152,7 +152,7 @@ func (k *LocalBackups) KeepLast(ctx context.Context, c Cluster) {
 // keep writes the local backups that are due by the given time. A failure only causes a warning.
 func (k *LocalBackups) keep(ctx context.Context, c Cluster, by time.Time, progress func(string)) {
 	m := k.m
-	if !m.HasBroker() {
+	if m.Place >= m.status().View.Brokers() {
 		return
 	}
 	k.mu.Lock()

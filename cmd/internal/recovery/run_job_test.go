@@ -14,6 +14,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/machines"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/watch"
@@ -135,7 +136,7 @@ func (r *run) keepFirstBackups(sets ...string) {
 	for _, m := range r.machines {
 		m.keepBackups()
 	}
-	for _, m := range r.machines[:r.list.Brokers()] {
+	for _, m := range r.machines[:machines.Plan{Size: len(r.list)}.BrokerCount()] {
 		r.await("a local backup", func() bool { return m.backupStep() == 10 })
 	}
 }

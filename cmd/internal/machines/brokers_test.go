@@ -1,0 +1,111 @@
+package machines
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// awaitStepsOn waits until the given number of launchers is left, and the job makes steps with all of them.
+func (w *world) awaitStepsOn(count int) {
+	w.t.Helper()
+	w.await("the launchers to train", time.Minute, func() bool {
+		return len(w.launchers) == count && w.find(func(l *launcher) bool { return !l.own.Trains() }) == nil
+	})
+	from := w.job().step
+	w.await("steps", time.Minute, func() bool { return w.job().step > from+checkpointEvery })
+}
+
+func TestTwoNoticesOfFiveAreAMove(t *testing.T) {
+	for second := range 5 {
+		for first := range second {
+			w, all := trainedFor(t, 5, nil)
+			w.signal(all[first])
+			w.signal(all[second])
+			if w.awaitStepsOn(3); w.resumedAt > 0 {
+				w.fail("the job has stopped")
+			}
+		}
+	}
+}
+
+func TestEarlierRunKeepsItsStore(t *testing.T) {
+	for odd := range 5 {
+		for _, replaced := range []bool{false, true} {
+			t.Run(fmt.Sprint(odd, replaced), func(t *testing.T) {
+				w := newWorld(t, 1, 5)
+				w.storeEarlierRun()
+				if replaced { // It starts first, so it expects five brokers.
+					w.replace(odd)
+					w.pass(time.Second)
+				}
+				for place := range w.list {
+					if place != odd {
+						w.start(w.list, place)
+					}
+				}
+				if w.awaitStepsOn(len(w.launchers)); !replaced {
+					w.replace(odd)
+				}
+				if w.awaitSteps(); len(w.jobs) > 1 {
+					w.fail("the run has a new store")
+				}
+			})
+		}
+	}
+}
+
+func TestMajorityIsCountedAmongTheStoresBrokers(t *testing.T) {
+	for _, earlier := range []bool{false, true} {
+		w, all := trainedFor(t, 5, func(w *world) {
+			if earlier {
+				w.storeEarlierRun()
+			}
+		})
+		for _, l := range all {
+			w.kill(l)
+		}
+		w.isolate(all[:2], time.Hour)
+		all = w.startAll()
+		w.pass(time.Minute)
+		for place, l := range all {
+			if want := (place < 2) == earlier; l.own.hasPlan() != want {
+				w.fail("with %d brokers, %s has a plan: %v", w.brokers, l.host, !want)
+			}
+		}
+	}
+}
+
+func TestEarlierRunGetsFiveBrokersWhenItStartsOver(t *testing.T) {
+	w := newWorld(t, 1, 5)
+	w.storeEarlierRun()
+	w.run, w.brokers = 0, 5
+	for _, l := range w.startAll() {
+		l.update(func(s *State) { s.Fresh = true })
+	}
+	w.awaitSteps()
+}
+
+func TestLongerListGetsFiveBrokers(t *testing.T) {
+	w := newWorld(t, 1, 4)
+	w.storeEarlierRun()
+	w.list = append(w.list, w.newHost())
+	w.brokers = 5
+	w.startAll()
+	w.awaitSteps()
+}
+
+func TestNumberOfBrokersSurvivesANoteOfAnEarlierRelease(t *testing.T) {
+	for cluster, want := range map[string]int{"run-7": 3, "run-7-with-5-replicas": 5} {
+		f := Folder{t.TempDir(), 1}
+		err := errors.Join(os.MkdirAll(f.Broker(), 0o700), f.Write(Note{Plan: Plan{Run: 7, Store: 7, Size: 6}}),
+			os.WriteFile(filepath.Join(f.Broker(), "cluster"), []byte("broker broker-2 of cluster "+cluster+"\n"), 0o600))
+		notes, unread := f.Notes()
+		if got := f.Holding(notes).Plan.BrokerCount(); got != want || err != nil || unread != nil {
+			t.Errorf("%s has %d brokers, want %d: %v, %v", cluster, got, want, err, unread)
+		}
+	}
+}
