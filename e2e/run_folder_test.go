@@ -137,7 +137,5 @@ func TestCommandsReadKilledRun(t *testing.T) {
 
 	run := w.start("run --python sh train.sh")
 	run.says("resuming job", patience)
-	// A stop that arrives before the rollback of the killed run reports its lost steps, and fails.
-	await(t, patience, run.output, func() bool { return strings.Contains(w.expect("status digits"), "1 to a checkpoint") })
 	w.expect("stop digits", "using the run in", "is stopped")
 }

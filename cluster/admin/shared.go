@@ -162,3 +162,8 @@ type OrphanRequest = ctl.OrphanRequest
 
 // Orphan is [ctl.Orphan].
 type Orphan = ctl.Orphan
+
+// TokenOffset calls [store.TokenOffset].
+func TokenOffset(ctx context.Context, a authority.Authority) (uint64, error) {
+	return store.TokenOffset(ctx, a)
+}

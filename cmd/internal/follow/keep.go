@@ -31,13 +31,15 @@ const (
 
 // KeepSteps runs a command that stops or moves the given jobs, and makes sure that no training step is lost silently.
 // If a job cannot write its checkpoint, KeepSteps fails and says how many steps are unsaved, or discards those steps
-// with --force. Without --force it also fails if a job was rolled back while the command ran.
+// with --force. Without --force it also fails if a job was rolled back while the command ran, unless its servers
+// had restarted before, as when a killed run resumes.
 func (f ForceFlag) KeepSteps(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record, command func(context.Context) error) error {
 	var jobs []*keptJob
+	leases := readLeases(ctx, a)
 	for _, rec := range recs {
 		led, err := decisions(ctx, a, rec)
 		if err == nil && !led.Finished && !led.Halted && (!led.AtStop() || led.Moving) {
-			jobs = append(jobs, newKeptJob(rec, led))
+			jobs = append(jobs, newKeptJob(rec, led, leases))
 		}
 	}
 	running, cancel := context.WithCancelCause(ctx)
@@ -96,6 +98,7 @@ func decisions(ctx context.Context, a authority.Authority, rec *job.Record) (*le
 type keptJob struct {
 	rec     *job.Record
 	before  *ledger.State
+	leases  leases // from before the command
 	last    watch.Status
 	since   time.Time // when the job last made progress
 	unsaved uint64    // the steps since its latest checkpoint, as last seen before any rollback
@@ -103,12 +106,12 @@ type keptJob struct {
 
 // newKeptJob starts to observe a job whose state is led. A job that `tributary restore` has recreated begins with a
 // rollback, which the user already knows about. That rollback is counted in advance, so it is not reported as a loss.
-func newKeptJob(rec *job.Record, led *ledger.State) *keptJob {
+func newKeptJob(rec *job.Record, led *ledger.State, leases leases) *keptJob {
 	before := *led
 	if led.RestoredAt != 0 && slices.Contains(led.Epochs, led.RestoredAt) && !led.Rests() {
 		before.Rollbacks++
 	}
-	return &keptJob{rec: rec, before: &before}
+	return &keptJob{rec: rec, before: &before, leases: leases}
 }
 
 // observe records the job's status s, and reports whether the job has been unable to save its steps for too long.
@@ -138,7 +141,8 @@ func (j *keptJob) stuck() bool {
 }
 
 // report compares the job's states before and after the command.
-// If steps were lost in a rollback, it returns an error, or only prints the loss if forced is true.
+// If steps were lost in a rollback, it returns an error, or only prints the loss if forced is true or the loss
+// has preceded the command.
 func (j *keptJob) report(after *ledger.State, forced bool) error {
 	if after.Rollbacks <= j.before.Rollbacks {
 		return nil
@@ -148,7 +152,10 @@ func (j *keptJob) report(after *ledger.State, forced bool) error {
 		lost = fmt.Sprintf("%d steps", j.unsaved)
 	}
 	err := fmt.Errorf("job %q was rolled back, and has lost %s since its latest checkpoint", j.rec.Name, lost)
-	if !forced {
+	switch {
+	case after.Rollbacks == j.before.Rollbacks+1 && j.leases.hadLostShard(j.before.Placement, after.Placement):
+		err = fmt.Errorf("%w, because a server had restarted before this command", err)
+	case !forced:
 		return fmt.Errorf("%w, because a server failed meanwhile", err)
 	}
 	fmt.Fprintln(cli.Out, err)

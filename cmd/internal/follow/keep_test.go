@@ -19,7 +19,7 @@ func TestRollbackOfRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	led := restored.State
-	observe := func() *keptJob { return newKeptJob(&job.Record{}, &led) }
+	observe := func() *keptJob { return newKeptJob(&job.Record{}, &led, nil) }
 	rollBack := func() {
 		t.Helper()
 		before := led.Rollbacks
@@ -41,5 +41,29 @@ func TestRollbackOfRestore(t *testing.T) {
 	rollBack()
 	if early.report(&led, false) == nil || late.report(&led, false) == nil {
 		t.Error("a second rollback is not reported")
+	}
+}
+
+func TestRollbackFailsACommandUnlessTheRestartCameFirst(t *testing.T) {
+	restarted := ledger.Server{Node: "a", Process: 20}
+	for name, c := range map[string]struct {
+		leases    leases
+		next      ledger.Server
+		rollbacks uint64
+		fails     bool
+	}{
+		"the server had restarted":      {leases{"a": 20}, restarted, 1, false},
+		"the server was about to start": {leases{}, restarted, 1, false},
+		"the server restarts later":     {leases{"a": 19}, restarted, 1, true},
+		"the server is replaced":        {leases{"a": 19, "b": 18}, ledger.Server{Node: "b", Process: 15}, 1, true},
+		"the process stays":             {leases{"a": 19}, ledger.Server{Node: "a", Process: 10, Run: 1}, 1, true},
+		"a second rollback follows":     {leases{"a": 20}, restarted, 2, true},
+		"the leases are unknown":        {nil, restarted, 1, true},
+	} {
+		before := &ledger.State{Placement: ledger.Place([]ledger.Server{{Node: "a", Process: 10}})}
+		after := &ledger.State{Placement: ledger.Place([]ledger.Server{c.next}), Rollbacks: c.rollbacks}
+		if err := newKeptJob(&job.Record{}, before, c.leases).report(after, false); (err != nil) != c.fails {
+			t.Errorf("%s: got the error %v", name, err)
+		}
 	}
 }
