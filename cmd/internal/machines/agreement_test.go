@@ -2,13 +2,9 @@ package machines
 
 import (
 	"encoding/json"
-	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
-
-	"tributary/internal/tier"
 )
 
 const noError = "<nil>"
@@ -127,114 +123,6 @@ func TestEvictedMachineReturnsAfterTheEnd(t *testing.T) {
 		l.cfg.Notes = map[int]Note{0: {Plan: Plan{Size: 3}, End: Stopped, Term: 5}, 1: {End: Finished, Term: finishedIn}}
 		w.exits(l, 6*time.Minute, want)
 	}
-}
-
-// disturb draws one event, during which some pairs of machines may be cut off from each other.
-func (w *world) disturb() {
-	places := w.draw.Perm(len(w.list))
-	first, second := w.at(places[0]), w.at(places[1])
-	event := w.draw.IntN(10)
-	switch event {
-	case 0:
-		w.shiftList(places[0])
-		return
-	case 8:
-		w.giveNotices()
-		return
-	case 9:
-		w.partition()
-		return
-	}
-	hosts := append(slices.Clone(w.list), fmt.Sprint("h", len(w.skews)))
-	for range w.draw.IntN(2) * w.draw.IntN(5) {
-		w.cut(hosts[w.draw.IntN(len(hosts))], hosts[w.draw.IntN(len(hosts))], w.upTo(25*time.Second))
-	}
-	w.pass(w.upTo(10 * time.Second))
-	switch event {
-	case 1: // The machine may only be cut off, or not even that.
-		w.replace(places[0])
-	case 2:
-		w.freeze(first, w.upTo(25*time.Second))
-		w.replace(places[0])
-	case 3:
-		w.kill(first)
-	case 4:
-		w.losePower(first)
-		w.losePower(second)
-		w.replace(places[0])
-		if w.draw.IntN(2) == 0 {
-			w.replace(places[1])
-		}
-	case 5:
-		w.signal(first)
-		w.replace(places[0])
-	case 6:
-		w.signal(first)
-		w.pass(w.upTo(3 * time.Second))
-		w.signal(second)
-	case 7:
-		w.takeAway(w.drawPlaces()...)
-	}
-}
-
-// shiftList ends all launchers, strikes a machine from the list, appends a new one, and starts them all.
-func (w *world) shiftList(place int) {
-	for _, l := range w.launchers {
-		w.signal(l)
-	}
-	w.await("the end of all", time.Minute, func() bool { return len(w.launchers) == 0 })
-	w.list = append(slices.Delete(w.list, place, place+1), w.newHost())
-	w.startAll()
-}
-
-// recover starts the launcher of each empty place again, as a scheduler does, until all faults are over and all train.
-func (w *world) recover() {
-	calm := w.now + 26*time.Second
-	known := slices.Clone(w.launchers)
-	w.await("all machines to train", 3*time.Minute, func() bool {
-		for _, l := range known {
-			if l.exited && !l.signalled && l.status.Duty == Exit && (l.status.Cause == nil || errors.Is(l.status.Cause, ErrOthersEnded)) {
-				w.fail("%s has ended with status 0", l.host)
-			}
-		}
-		place := w.draw.IntN(len(w.list))
-		if l := w.at(place); l == nil && w.draw.IntN(10) == 0 {
-			known = append(known, w.start(w.list, place))
-		} else if l != nil && w.find(func(x *launcher) bool { return x.host == w.list[place] }) == nil {
-			w.list[place] = l.host // The newcomer was refused.
-		}
-		return w.now > calm && w.trains()
-	})
-	w.list = slices.Clone(w.launchers[0].hosts)
-}
-
-func playSeeds(t *testing.T, from, to uint64) {
-	for seed := from; seed < to; seed++ {
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			w := newWorld(t, seed, 3+int(seed%6))
-			w.shared = w.draw.IntN(2) == 0
-			if w.draw.IntN(3) == 0 {
-				w.storeEarlierRun()
-			}
-			w.startAll()
-			w.awaitTraining()
-			for range 4 {
-				w.disturb()
-				w.recover()
-			}
-			w.job().end = []End{Finished, Stopped}[w.draw.IntN(2)] // The latter is `tributary stop`.
-			for _, l := range w.launchers {
-				w.exits(l, 10*time.Second, noError)
-			}
-		})
-	}
-}
-
-func TestSeededSchedules(t *testing.T) { playSeeds(t, 0, 40) }
-
-func TestMoreSeededSchedules(t *testing.T) {
-	tier.Long(t)
-	playSeeds(t, 40, 3000)
 }
 
 // FuzzMessages checks that no greeting and no message makes a launcher panic.

@@ -194,13 +194,15 @@ func (w *world) freeze(l *launcher, d time.Duration) {
 func (w *world) cut(a, b string, d time.Duration) {
 	if a != b {
 		w.log("%s and %s are cut off for %v", a, b, d)
-		w.cuts[[2]string{min(a, b), max(a, b)}] = w.now + d
+		w.cuts[pairOf(a, b)] = w.now + d
 	}
 }
 
+func pairOf(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
+
 // healed returns the time from which two launchers can talk.
 func (w *world) healed(a, b *launcher) time.Duration {
-	return max(a.wakes, b.wakes, w.cuts[[2]string{min(a.host, b.host), max(a.host, b.host)}])
+	return max(a.wakes, b.wakes, w.cuts[pairOf(a.host, b.host)])
 }
 
 func (w *world) find(meets func(*launcher) bool) *launcher {
@@ -274,6 +276,7 @@ func (w *world) do(l *launcher, act action) {
 
 func (w *world) step() {
 	if w.now += instant; w.now%stepTime == 0 {
+		w.checkSides()
 		w.advanceJobs()
 	}
 	for _, l := range w.launchers {
@@ -328,11 +331,16 @@ func (w *world) checkAdmission(l *launcher) {
 	}
 }
 
+// reachesBroker reports whether b runs a broker of l's store, and l reaches it.
+func (w *world) reachesBroker(l, b *launcher) bool {
+	return w.hasBroker(b) && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now
+}
+
 // reachesStore reports whether a launcher reaches a majority of its plan's brokers.
 func (w *world) reachesStore(l *launcher) bool {
 	places := map[int]bool{}
 	for _, b := range w.launchers {
-		if w.hasBroker(b) && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now {
+		if w.reachesBroker(l, b) {
 			places[b.cfg.Place] = true
 		}
 	}
