@@ -1,5 +1,6 @@
 """Runs of Python scripts that released versions stopped resume with today's package."""
 
+import json
 import pathlib
 import re
 import shutil
@@ -8,7 +9,7 @@ import sys
 import tarfile
 import time
 
-from cluster import LONG
+from cluster import LONG, long
 from listed import Machines
 from test_run import Launch
 
@@ -34,17 +35,32 @@ class Released(Machines):
                 with self.subTest(archive.name):
                     self.resume(archive)
 
-    def resume(self, archive):
-        self.prepare(3)
+    @long
+    def test_five_machines_resume(self):
+        for change in {}, {"absent": 1}, {"absent": 4}, {"replaced": 0}, {"replaced": 3}:
+            with self.subTest(**change):
+                self.resume_five(**change)
+
+    def resume_five(self, **change):
+        """The run keeps its store and its three brokers."""
+        self.resume(RELEASED / "five-machines" / LATEST, 5, **change)
+        members = [path.read_text().split() for i in range(5) for path in self.folder(i).glob("cluster/broker-*/cluster")]
+        run = json.loads((self.folder(2) / "cluster/machine-3.json").read_text())["plan"]["run"]
+        self.assertEqual([(words[1], words[-1]) for words in members], [(f"broker-{n}", f"run-{run}") for n in (1, 2, 3)])
+
+    def resume(self, archive, count=3, absent=None, replaced=None):
+        self.prepare(count)
         subprocess.run(["tar", "xzf", archive, "store/machines", "final/fit.txt"], cwd=self.dir, check=True)
         shutil.copy(RELEASED / "jobs/fit.py", self.dir)
-        for i in range(3):
+        for i in range(count):
             home = self.home(i)
             shutil.rmtree(home)
             (self.dir / f"store/machines/m{i}").rename(home)
         if not 0 <= time.time() - (self.folder(0) / "keys/workers.creds").stat().st_mtime < KEY_LIFETIME:
             self.skipTest("NOT RUN: by this machine's clock, the stored keys are not valid")
-        launchers = self.launch_all()
+        if replaced is not None:
+            self.replace(replaced)
+        launchers = [self.launch(i) for i in range(count) if i != absent]
         self.ends(launchers, 0)
         output = "".join(launcher.output for launcher in launchers)
         self.assertEqual(min(map(int, re.findall(r"pulled (\d+)", output))), 13, output)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# make.sh CHECKOUT: make the stores of the version that is checked out there, as README.md says.
+# make.sh CHECKOUT [five-machines]: make the stores of the version that is checked out there, as README.md says.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -24,6 +24,38 @@ has() { ps --help | grep -q "^  $1 "; }
 until_made() {
 	while [ "$(cat $2 2>/dev/null | wc -l)" -lt "$1" ]; do sleep 0.02; done
 }
+
+export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
+
+# machines COUNT makes a run on listed machines with a folder each, which SIGTERM stops at step 13.
+machines() {
+	ps run --python "${PYTHON:-python3}" --ranks "$1" --bundle 1 fit.py | grep '] result ' >final/fit.txt
+	for i in $(seq 0 $(($1 - 1))); do
+		home=store/machines/m$i
+		mkdir -p "$home/runs/fit"
+		if [ $i != 0 ]; then
+			until_made 1 store/machines/m0/runs/fit/keys/workers.creds
+			cp -Rp store/machines/m0/runs/fit/keys "$home/runs/fit"
+		fi
+		(cd "$home" && PAUSE_AT=13 exec ps run --python "${PYTHON:-python3}" --port "$port" \
+			--machines "$(seq -s, -f '127.0.0.%g' "$1")" --host "127.0.0.$((i + 1))" ../../../fit.py) >>launchers.log 2>&1 &
+		launchers="$launchers $!"
+	done
+	until [ "$(grep -c "pulled 13" launchers.log)" -ge "$1" ]; do
+		kill -0 $launchers || { cat launchers.log && exit 1; }
+		sleep 0.1
+	done
+	kill -TERM $launchers
+	wait
+	launchers=
+	grep "stopped at step 13" launchers.log
+}
+
+if [ "${2:-}" = five-machines ]; then
+	machines 5
+	tar czf "$here/$2/$(basename "$checkout").tar.gz" store final
+	exit
+fi
 
 # A run of ps up and one of ps simulate: to the end for its model, and stopped in the middle.
 run() { # COMMAND JOB REPORT N
@@ -135,30 +167,6 @@ killed() {
 		{ echo "timed was not killed during a timed checkpoint: try again" >&2 && exit 1; }
 }
 
-# A run on three listed machines with a folder each, which SIGTERM stops at step 13.
-machines() {
-	ps run --python "${PYTHON:-python3}" --ranks 3 --bundle 1 fit.py | grep '] result ' >final/fit.txt
-	for i in 0 1 2; do
-		home=store/machines/m$i
-		mkdir -p "$home/runs/fit"
-		if [ $i != 0 ]; then
-			until_made 1 store/machines/m0/runs/fit/keys/workers.creds
-			cp -Rp store/machines/m0/runs/fit/keys "$home/runs/fit"
-		fi
-		(cd "$home" && PAUSE_AT=13 exec ps run --python "${PYTHON:-python3}" --port "$port" \
-			--machines 127.0.0.1,127.0.0.2,127.0.0.3 --host "127.0.0.$((i + 1))" ../../../fit.py) >>launchers.log 2>&1 &
-		launchers="$launchers $!"
-	done
-	until [ "$(grep -c "pulled 13" launchers.log)" -ge 3 ]; do
-		kill -0 $launchers || { cat launchers.log && exit 1; }
-		sleep 0.1
-	done
-	kill -TERM $launchers
-	wait
-	launchers=
-	grep "stopped at step 13" launchers.log
-}
-
 # The user's own clients: a simulation that is interrupted in round 7, and nodes that SIGTERM stops in round 25.
 own() {
 	python=${PYTHON:-python3}
@@ -195,10 +203,9 @@ script() { # NAME FLAGS...
 	grep "stopped at step 13" "$name.log"
 }
 
-export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
 if ps fields checkpoint.after >/dev/null 2>&1; then
 	killed
-	machines
+	machines 3
 fi
 if grep -qs run_nodes "$checkout/python/tributary/__init__.py"; then own; fi
 if [ -f "$checkout/optim/external.go" ]; then script optimizer --ranks 2; fi
