@@ -9,6 +9,7 @@
 # its terminationGracePeriodSeconds, lower --notice to that time.
 #
 # Three pods run the brokers, and no two of them should fail together, so the pods spread over the nodes.
+# Five or more pods have five brokers, of which any two may fail; add "3" and "4" to the podAntiAffinity then.
 #
 # A Job with a podFailurePolicy replaces a pod only when that has fully ended. So a pod on an unreachable node is not
 # replaced until the node is deleted (kubectl delete node NAME). The other pods keep training meanwhile, if two brokers
