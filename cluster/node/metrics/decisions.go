@@ -136,6 +136,12 @@ func ReadDecisions(dir string) ([]*ledger.Decision, error) {
 	return ds, err
 }
 
+// ReadLatestDecisions returns the decisions that follow the last gap of the journal in dir.
+func ReadLatestDecisions(dir string) ([]*ledger.Decision, error) {
+	_, ds, err := readJournal(dir)
+	return ds, err
+}
+
 // ReadRecord replays the journal in dir, starting from the job's initial state first, and returns the resulting record.
 // It returns nil if the journal is empty.
 func ReadRecord(dir string, first ledger.State) (*ledger.Record, error) {

@@ -15,10 +15,12 @@ var (
 var errTriedOnce = errors.New("parts of the checkpoint are missing again, and the job has made no step since it was restored: " +
 	"check the machines' disks and logs")
 
-// obstacle returns why the run cannot continue although every place is taken, or nil. It also returns for how long that
+// obstacle returns why the run cannot continue without a restore, or nil. It also returns for how long that
 // may be part of a normal start: a launcher must first be admitted, and a server must first list its files.
 func (v View) obstacle() (grace time.Duration, why error) {
 	switch brokers := v.Brokers(); {
+	case v.Setback().Due && v.MayRestoreWithoutAbsent():
+		return patience, errPartsAbsent
 	case v.Any(func(s State) bool { return !s.isPresent() || s.Phase == Leaving || s.Ends() || s.Reached < brokers }):
 		return 0, nil
 	case !v.HasMajority():

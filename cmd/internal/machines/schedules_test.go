@@ -1,12 +1,9 @@
 package machines
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -95,10 +92,10 @@ func (w *world) recover() {
 	w.list = slices.Clone(w.launchers[0].hosts)
 }
 
-func playSeeds(t *testing.T, from, to uint64) {
-	for seed := from; seed < to; seed++ {
+func TestSeededSchedules(t *testing.T) {
+	for seed := range tier.Schedules(t, tier.Pick(40, 1000, 3000)) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			w := newWorld(t, seed, 3+int(seed%6))
+			w := newWorld(t, uint64(seed), 3+seed%6)
 			w.shared = w.draw.IntN(2) == 0
 			if w.draw.IntN(3) == 0 {
 				w.storeEarlierRun()
@@ -115,18 +112,4 @@ func playSeeds(t *testing.T, from, to uint64) {
 			}
 		})
 	}
-}
-
-func numberFromEnv(t *testing.T, name string, otherwise int) uint64 {
-	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), strconv.Itoa(otherwise)), 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
-	return n
-}
-
-// SCHEDULE_FROM and SCHEDULE_SEEDS choose the first seed and the number of schedules.
-func TestSeededSchedules(t *testing.T) {
-	from := numberFromEnv(t, "SCHEDULE_FROM", 0)
-	playSeeds(t, from, from+numberFromEnv(t, "SCHEDULE_SEEDS", tier.Pick(40, 1000, 3000)))
 }

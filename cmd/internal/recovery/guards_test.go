@@ -114,7 +114,7 @@ func TestBackupOfAnotherJobWithTheSameNameIsNotUsed(t *testing.T) {
 
 		r.check(os.MkdirAll(filepath.Dir(m.backupPath()), 0o755))
 		r.check(os.Rename(other, m.backupPath()))
-		if b := m.backups.describe("fit"); b.Job != "" {
+		if b := m.describeLocalBackup("fit"); b.Job != "" {
 			r.Errorf("the machine announces %+v", b)
 		}
 	})

@@ -19,7 +19,6 @@ import (
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
-	"tributary/internal/wake"
 	"tributary/measure"
 )
 
@@ -28,8 +27,8 @@ const (
 	backupRetry = time.Minute // after the servers have failed to deliver a checkpoint
 )
 
-// LocalBackups keeps a backup of each job on a machine with a broker and a local folder. The servers have each part only
-// twice, so two lost disks can leave them without any checkpoint.
+// LocalBackups keeps a backup of each job on a machine with a local folder. The servers have each part at most three
+// times, so a batch of lost disks can leave them without any checkpoint.
 type LocalBackups struct {
 	m Machine
 
@@ -48,7 +47,7 @@ type localFile struct {
 func NewLocalBackups(m Machine) *LocalBackups {
 	k := &LocalBackups{m: m, jobs: map[string]*localFile{}}
 	for _, name := range m.Folder.Jobs() {
-		k.announce(name, k.describe(name))
+		k.announce(name, k.m.describeLocalBackup(name))
 	}
 	return k
 }
@@ -62,23 +61,23 @@ func (k *LocalBackups) file(name string) *localFile {
 	return k.jobs[name]
 }
 
-// describe reads the start of a job's file. It returns the zero value unless the file is of the current submission.
-func (k *LocalBackups) describe(name string) machines.LocalBackup {
-	b, f, err := export.OpenLocalBackup(k.m.Folder.Dir, name, func(string) {})
+// describeLocalBackup reads the start of a job's file. It returns the zero value for a file of another submission.
+func (m Machine) describeLocalBackup(name string) machines.LocalBackup {
+	b, f, err := export.OpenLocalBackup(m.Folder.Dir, name, func(string) {})
 	if err != nil {
 		return machines.LocalBackup{}
 	}
 	defer f.Close() // only read
-	if !export.HasJob(k.m.Folder.Job(name), b.Record) {
+	if !export.HasJob(m.Folder.Job(name), b.Record) {
 		return machines.LocalBackup{}
 	}
-	return describeBackup(b, k.m.Name())
+	return describeBackup(b, m.Name())
 }
 
 // describeBackup describes a backup that is on the given host.
 func describeBackup(b *export.BackupReader, host string) machines.LocalBackup {
 	return machines.LocalBackup{Job: b.Record.Name, Host: host, Submission: b.Record.SubmissionID(), Checkpoint: b.Checkpoint, Step: b.Step(),
-		Parts: b.State.Parts(b.Checkpoint, b.Plan.Shards), Uneven: b.State.Unevenness(b.Checkpoint)}
+		SavedAt: b.State.SavedAt, Parts: b.State.Parts(b.Checkpoint, b.Plan.Shards), Uneven: b.State.Unevenness(b.Checkpoint)}
 }
 
 // announce records a job's local backup, or with the zero value that there is none, and tells the other launchers.
@@ -133,49 +132,39 @@ func (k *LocalBackups) unpackFile(ctx context.Context, name string) error {
 	return k.m.Folder.TakeUnpacked(name, dir)
 }
 
-// Run keeps each job's first checkpoint, and then one every hour, while the machine works.
-func (k *LocalBackups) Run(ctx context.Context, c Cluster) {
-	ctx, done := machines.While(ctx, k.m.Peers, machines.Work)
-	defer done()
-	for admin.Sleep(ctx, wake.Align(2*time.Second)) {
-		k.keep(ctx, c, time.Now(), func(string) {})
-	}
-}
-
-// KeepLast keeps the checkpoints at which the jobs have ended.
-func (k *LocalBackups) KeepLast(ctx context.Context, c Cluster) {
-	progress := follow.NewPatience(ctx, follow.NoTimeout, func(text string) { k.m.Say("keeping a local backup: %s", text) })
-	defer progress.End()
-	k.keep(ctx, c, time.Now().Add(2*backupEvery), progress.Advance)
-}
-
-// keep writes the local backups that are due by the given time. A failure only causes a warning.
-func (k *LocalBackups) keep(ctx context.Context, c Cluster, by time.Time, progress func(string)) {
-	m := k.m
-	if m.Place >= m.status().View.Brokers() {
-		return
-	}
+// due returns the jobs whose local backups are due.
+func (k *LocalBackups) due(ctx context.Context, c Cluster) (names []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, name := range m.Folder.Jobs() {
+	for _, name := range k.m.Folder.Jobs() {
 		k.disownIfAbandoned(ctx, c, name)
-		if !k.isDue(name, by) {
-			continue
+		switch {
+		case !k.isKeeper() || !k.isDue(name):
+		case k.m.Folder.IsShared(k.m.view()):
+			k.file(name).pausedUntil = time.Now().Add(backupEvery)
+		default:
+			names = append(names, name)
 		}
-		f := k.file(name)
-		if m.Folder.IsShared(m.view()) {
-			f.pausedUntil = time.Now().Add(backupEvery)
-			continue
-		}
+	}
+	return names
+}
+
+// keep writes the local backups of the named jobs. A failure only causes a warning.
+func (k *LocalBackups) keep(ctx context.Context, c Cluster, names []string, progress func(string)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, name := range names {
+		k.disownIfAbandoned(ctx, c, name)
 		err := k.write(ctx, c, name, progress)
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
-		m.Say("warning: this machine keeps no new local backup of job %q: %v", name, err)
-		f.pausedUntil = time.Now().Add(backupRetry)
+		k.m.Say("warning: this machine keeps no new local backup of job %q: %v", name, err)
+		pause := backupRetry
 		if errors.As(err, new(syscall.Errno)) {
-			f.pausedUntil = time.Now().Add(backupEvery)
+			pause = backupEvery
 		}
+		k.file(name).pausedUntil = time.Now().Add(pause)
 	}
 }
 
@@ -197,13 +186,13 @@ func (k *LocalBackups) disownIfAbandoned(ctx context.Context, c Cluster, name st
 	}
 }
 
-// isDue reports whether a job has a checkpoint, and by the given time no local backup of the last hour.
-func (k *LocalBackups) isDue(name string, by time.Time) bool {
+// isDue reports whether a job has a checkpoint, and no local backup of the last hour.
+func (k *LocalBackups) isDue(name string) bool {
 	f := k.file(name)
-	if f.pausedUntil.After(by) {
+	if f.pausedUntil.After(time.Now()) {
 		return false
 	}
-	if info, err := os.Stat(k.path(name)); err == nil && f.Job != "" && info.ModTime().Add(backupEvery).After(by) {
+	if info, err := os.Stat(k.path(name)); err == nil && f.Job != "" && info.ModTime().Add(backupEvery).After(time.Now()) {
 		return false
 	}
 	return metrics.ReadProgress(k.m.Folder.Job(name)).Step > 0
@@ -237,7 +226,7 @@ func (k *LocalBackups) write(ctx context.Context, c Cluster, name string, progre
 	if err := checkpoint.WriteFileFrom(path, func(w io.Writer) error { return export.Backup(ctx, files, stored.Value, w) }); err != nil {
 		return err
 	}
-	k.announce(name, k.describe(name))
+	k.announce(name, k.m.describeLocalBackup(name))
 	return nil
 }
 

@@ -80,8 +80,8 @@ func TestLocalBackupsAreHourlyAndFollowTheHistory(t *testing.T) {
 		c.start()
 		c.keepBackups()
 		r.await("that on the machine that was absent", func() bool { return c.backupStep() == 40 })
-		if b.backupStep() != 10 || d.backupStep() != 0 {
-			r.Errorf("b has step %d, and d, which has no broker, has step %d", b.backupStep(), d.backupStep())
+		if b.backupStep() != 10 || d.backupStep() != 10 {
+			r.Errorf("b has step %d, and d has step %d", b.backupStep(), d.backupStep())
 		}
 
 		r.stop()
@@ -89,5 +89,25 @@ func TestLocalBackupsAreHourlyAndFollowTheHistory(t *testing.T) {
 		if b.backups.KeepLast(r.Context(), r.cluster()); b.backupStep() != 43 {
 			r.Errorf("after the stop, b has step %d", b.backupStep())
 		}
+	})
+}
+
+func TestEightMachinesKeepBackupsInTurn(t *testing.T) {
+	inRun(t, 9, func(r *run) {
+		first, last := r.machines[0], r.machines[8]
+		r.submit("servers=2")
+		r.trains(0, 13)
+		first.Update(func(s *machines.State) { s.BacksUp = true })
+		r.machines[7].keepBackups()
+		last.keepBackups()
+		if time.Sleep(3 * time.Second); r.machines[7].backupStep() != 0 {
+			r.Error("two machines write at once")
+		}
+		first.Update(func(s *machines.State) { s.BacksUp = false })
+		if time.Sleep(time.Second); r.machines[7].backupStep() != 10 || last.backupStep() != 0 {
+			r.Errorf("the eighth machine has step %d, and the ninth has step %d", r.machines[7].backupStep(), last.backupStep())
+		}
+		first.Update(func(s *machines.State) { s.Notice = true })
+		r.await("the ninth machine to take its place", func() bool { return last.backupStep() == 10 })
 	})
 }

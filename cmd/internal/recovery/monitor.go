@@ -25,11 +25,12 @@ type Monitor struct {
 	labels map[string]time.Time     // by job, the time of the record that was last read from the folder
 	latest map[string]*watch.Status // by job
 	lacks  map[string]bool          // the jobs that wait for parts which no server has
+	since  time.Time                // when no launcher last reported such a job
 }
 
 // NewMonitor returns a Monitor that has already looked for private jobs in the folder.
 func NewMonitor(m Machine) *Monitor {
-	o := &Monitor{m: m, labels: map[string]time.Time{}, latest: map[string]*watch.Status{}, lacks: map[string]bool{}}
+	o := &Monitor{m: m, labels: map[string]time.Time{}, latest: map[string]*watch.Status{}, lacks: map[string]bool{}, since: time.Now()}
 	o.notePrivateJobs()
 	return o
 }
@@ -42,12 +43,15 @@ type Observer func(ctx context.Context, rec *job.Record, s *watch.Status)
 func (o *Monitor) Run(ctx context.Context, c Cluster, observe Observer) {
 	for admin.Sleep(ctx, wake.Align(time.Second)) {
 		o.notePrivateJobs()
+		if !o.m.view().Any(lacksParts) {
+			o.since = time.Now()
+		}
 		switch s := o.m.status(); {
 		case s.Duty != machines.Work || s.View.Any(machines.State.Ends):
 		case s.View.First(machines.State.Stays) != o.m.Place:
 			clear(o.latest)
 			clear(o.lacks)
-			o.m.shareLack(false)
+			o.m.shareLack(false, machines.Setback{})
 		default:
 			o.askAll(ctx, c, observe)
 		}
@@ -64,7 +68,34 @@ func (o *Monitor) askAll(ctx context.Context, c Cluster, observe Observer) {
 	for _, rec := range recs {
 		observe(ctx, rec, o.ask(ctx, c, rec))
 	}
-	o.m.shareLack(slices.ContainsFunc(recs, func(rec *job.Record) bool { return o.lacks[rec.Name] }))
+	lacking := slices.DeleteFunc(recs, func(rec *job.Record) bool { return !o.lacks[rec.Name] })
+	setback, err := o.greatestSetback(ctx, c, lacking)
+	if err != nil { // A server has not answered.
+		setback = o.m.state().Setback
+	}
+	o.m.shareLack(len(lacking) > 0, setback)
+}
+
+// greatestSetback returns the greatest setback of the unfinished jobs, or the zero value if one cannot be restored.
+func (o *Monitor) greatestSetback(ctx context.Context, c Cluster, recs []*job.Record) (greatest machines.Setback, _ error) {
+	for _, rec := range recs {
+		j, err := localrun.ReadHistory(ctx, c.Store, rec)
+		if err != nil {
+			return greatest, err
+		}
+		if j.State.Finished {
+			continue
+		}
+		s, err := o.m.setbackOf(ctx, c, j)
+		if s.Job == "" {
+			return s, err
+		}
+		if s.Took >= greatest.Took {
+			greatest = s
+			greatest.Due = time.Since(o.since) >= s.Wait()
+		}
+	}
+	return greatest, nil
 }
 
 // ask returns a job's status, or nil. What it cannot find out stays as it was.

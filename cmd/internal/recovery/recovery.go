@@ -5,11 +5,12 @@
 //
 //   - [Restorer] restores the jobs of a run whose store or checkpoint files were lost.
 //   - [BackupFile] reads the backup that --from names.
-//   - [LocalBackups] keeps a backup of each job on the machines with brokers.
+//   - [LocalBackups] keeps a backup of each job on up to eight machines.
 //   - [Departure] lets a machine that got a signal leave only when the others have its files.
 //   - [Requests] takes jobs back to earlier checkpoints.
 //   - [Quarantine] resumes a job without the only machine whose gradient was not finite.
 //   - [Monitor] gives the launchers the facts from which they decide to give up a launch.
+//   - [Absences] says which machines are absent, and what a job that stands needs.
 //
 // The parts get the store and the servers as a [Cluster], and the folder and the other launchers as a [Machine]. They
 // share the clock of package time with the servers, so tests run all of them in the virtual time of testing/synctest.
@@ -59,11 +60,17 @@ func (m Machine) servers() (names []string) {
 	return names
 }
 
-// shareLack tells the other launchers whether a job waits for checkpoint files that no server offers.
-func (m Machine) shareLack(lacks bool) {
-	if m.state().LacksParts != lacks {
-		m.Peers.Update(func(s *machines.State) { s.LacksParts = lacks })
+// shareLack tells the other launchers whether a job waits for checkpoint files that no server offers, and what a
+// restore would cost.
+func (m Machine) shareLack(lacks bool, setback machines.Setback) {
+	if own := m.state(); own.LacksParts != lacks || own.Setback != setback {
+		m.Peers.Update(func(s *machines.State) {
+			s.LacksParts = lacks
+			s.Setback = setback
+		})
 	}
 }
 
 func isAway(s machines.State) bool { return !s.Stays() }
+
+func lacksParts(s machines.State) bool { return s.LacksParts }

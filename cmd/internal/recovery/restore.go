@@ -11,6 +11,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/restore"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -22,12 +23,13 @@ type Restorer struct {
 	m        Machine
 	c        Cluster
 	file     *BackupFile
+	began    time.Time
 	restored map[string]*ledger.State // by job, the decisions before its restore
 }
 
 // NewRestorer returns a Restorer. It reads file only if the machine's state has [machines.State.HasBackup].
 func NewRestorer(m Machine, c Cluster, file *BackupFile) *Restorer {
-	return &Restorer{m: m, c: c, file: file, restored: map[string]*ledger.State{}}
+	return &Restorer{m: m, c: c, file: file, began: time.Now(), restored: map[string]*ledger.State{}}
 }
 
 // Restore restores the jobs that the store lacks or that have lost parts, and applies --from.
@@ -37,15 +39,41 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	}
 	folders := newSurvey(r.c.Servers.Ask)
 	err := r.restoreJobs(ctx, folders)
+	for errors.Is(err, restore.ErrIncomplete) && r.expectsMachines() {
+		if err = r.awaitArrival(ctx); err == nil {
+			err = r.restoreJobs(ctx, folders)
+		}
+	}
 	if r.m.state().HasBackup && !errors.Is(err, ErrOtherDuty) { // The backup may replace a job that cannot be restored.
 		return r.restoreFile(ctx, folders)
 	}
 	return err
 }
 
+// expectsMachines reports whether a restore that has found no complete checkpoint should wait for absent machines. The
+// backup on which it has counted may be damaged, or its machine may have failed meanwhile.
+func (r *Restorer) expectsMachines() bool {
+	v := r.m.view()
+	return v.Any(isAway) && v.Recovers() && !v[r.m.Place].HasBackup
+}
+
+// awaitArrival waits until other servers are up than now.
+func (r *Restorer) awaitArrival(ctx context.Context) error {
+	r.m.shareLack(true, machines.Setback{})
+	defer r.m.shareLack(false, machines.Setback{})
+	servers := r.m.servers()
+	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {
+		return s.Duty != machines.Work || !s.View.Any(isAway) || !slices.Equal(servers, r.m.servers())
+	})
+	if s.Duty != machines.Work {
+		return ErrOtherDuty
+	}
+	return ctx.Err()
+}
+
 // withdrawUnreadable takes the jobs whose latest checkpoint has lost parts out of the store, so that they are restored.
 func (r *Restorer) withdrawUnreadable(ctx context.Context) error {
-	defer r.m.shareLack(false)
+	defer r.m.shareLack(false, machines.Setback{})
 	jobs, err := r.c.jobs(ctx)
 	for _, j := range jobs {
 		if err == nil {
@@ -55,7 +83,8 @@ func (r *Restorer) withdrawUnreadable(ctx context.Context) error {
 	return err
 }
 
-// withdrawIfUnreadable gives a checkpoint up only when all machines are present. Until then it waits, as the job would.
+// withdrawIfUnreadable gives a checkpoint up when all machines are present, or when the run has waited long enough for
+// the absent ones. Until then it waits, as the job would.
 func (r *Restorer) withdrawIfUnreadable(ctx context.Context, name string) error {
 	for line := (machines.WaitingLine{Say: r.m.Say}); ctx.Err() == nil; admin.Sleep(ctx, 4*retryEvery) {
 		s := r.m.status()
@@ -78,12 +107,25 @@ func (r *Restorer) withdrawIfUnreadable(ctx context.Context, name string) error 
 			r.m.Say("the checkpoint of job %q at step %d has lost parts", name, j.Step())
 			return r.withdrawAndWait(ctx, name)
 		default:
-			r.m.shareLack(true)
+			if r.givesUpAbsent(ctx, j) {
+				r.tell(fmt.Sprintf("job %q waits no longer for %s, and gives up its checkpoint at step %d", name, s.Hosts.Names(absent), j.Step()))
+				return r.withdrawAndWait(ctx, name)
+			}
 			line.Show(fmt.Sprintf("%s, which may have parts of the checkpoint at step %d: start the same command there, "+
 				"or replace or drop lost machines in the list", s.Hosts.Names(absent), j.Step()))
 		}
 	}
 	return ctx.Err()
+}
+
+// givesUpAbsent tells the launchers that a job lacks parts, and reports whether to restore it without the absent machines.
+func (r *Restorer) givesUpAbsent(ctx context.Context, j *localrun.History) bool {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	setback, _ := r.m.setbackOf(ctx, r.c, j) // After an error it is zero, and the next turn asks again.
+	r.m.shareLack(true, setback)
+	v := r.m.view()
+	return setback.Job != "" && v.MayRestoreWithoutAbsent() && v.Waited()+time.Since(r.began) >= setback.Wait()
 }
 
 // withdrawAndWait returns when no server runs the job any more. Their files stay, since the job is not deleted.

@@ -44,7 +44,7 @@ func TestLocalBackupReplacesLostParts(t *testing.T) {
 	}
 }
 
-func TestCheckpointIsGivenUpOnlyWhenAllMachinesArePresent(t *testing.T) {
+func TestCheckpointIsKeptForMachinesThatReturnSoon(t *testing.T) {
 	inRun(t, 4, func(r *run) {
 		r.keepFirstBackups()
 		r.trains(13, 23)

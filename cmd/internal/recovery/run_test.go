@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"tributary/cluster"
@@ -334,6 +335,7 @@ func (r *run) files(pattern string, places ...int) (paths []string) {
 // unmount removes the job's files that match a pattern from all machines, and returns a function that brings them back.
 func (r *run) unmount(pattern string) (mount func()) {
 	r.Helper()
+	synctest.Wait() // A copy that is under way would bring a file back.
 	contents := map[string][]byte{}
 	for _, path := range append(r.files(pattern), r.files("left-behind/"+pattern)...) {
 		b, err := os.ReadFile(path)
