@@ -227,7 +227,7 @@ func TestDecisions(t *testing.T) {
 // docs/reference/metrics.md has what is exported.
 func TestMetrics(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Metrics\n\nAll Prometheus metrics of `tributary serve` and `tributary broker`. Those of a job have the label `job_name`.\n" +
+	b.WriteString("# Metrics\n\nAll Prometheus metrics of `tributary serve`, `broker` and `run --machines LIST --web`. Those of a job have the label `job_name`.\n" +
 		"[Monitoring](../monitoring.md) says how to scrape them.\n\n| name | type | other labels | |\n| --- | --- | --- | --- |\n")
 	for _, m := range prom.All {
 		labels := []string{}

@@ -47,6 +47,9 @@ var (
 	rollbacks      = metric("job_rollbacks_total", "counter", "Rollbacks to a checkpoint after a server restarted.", Label)
 	moves          = metric("job_rank_moves_total", "counter", "Ranks reassigned from one worker to another.", Label)
 
+	absentMachines = metric("run_absent_machines", "gauge", "Machines of the list that this launcher does not hear.")
+	neededMachines = metric("job_needed_machines", "gauge", "Absent machines for which the job stands; 0 while it can continue. Only launchers export it.", Label)
+
 	embeddingRows  = metric("job_embedding_rows", "gauge", "Rows of an embedding table, without expired ones: the first 16 tables by name, and (other) for the rest.", Label, "table")
 	embeddingBytes = metric("job_embedding_bytes", "gauge", "Memory of the rows of all embedding tables.", Label)
 	embeddingLimit = metric("job_embedding_limit_bytes", "gauge", "The job's embedding_memory.", Label)

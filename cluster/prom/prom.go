@@ -28,7 +28,8 @@ const (
 )
 
 // Source provides the job states and traffic counters that the metrics are read from. *[node.Node] implements it.
-// The source of a process with a broker also has the method CertificateExpiry() time.Time.
+// The source of a process with a broker also has the method CertificateExpiry() time.Time. The source of a launcher also
+// has Machines() (absent int, neededByJob map[string]int).
 type Source interface {
 	Parts(context.Context) []node.Part
 	Traffic() node.Traffic
@@ -72,6 +73,9 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	if b, ok := s.(interface{ CertificateExpiry() time.Time }); ok && !b.CertificateExpiry().IsZero() {
 		out.put(certificateDays, b.CertificateExpiry().Sub(c.now()).Hours()/24)
 	}
+	if l, ok := s.(interface{ Machines() (int, map[string]int) }); ok {
+		out.machines(l.Machines())
+	}
 	for _, p := range s.Parts(ctx) {
 		if p.Ended.IsZero() || c.now().Sub(p.Ended) < keptAfter {
 			out.job = p.Job
@@ -103,6 +107,14 @@ func (s *sink) labels(m *Metric, more []string) []string {
 		return nil
 	}
 	return append([]string{s.job}, more...)
+}
+
+func (s *sink) machines(absent int, needed map[string]int) {
+	s.put(absentMachines, float64(absent))
+	for job, n := range needed {
+		s.job = job
+		s.put(neededMachines, float64(n))
+	}
 }
 
 func (s *sink) part(p *node.Part) {

@@ -16,6 +16,14 @@ groups:
           summary: "{{ $labels.job_name }} has waited for {{ $value | humanizeDuration }}: {{ $labels.kind }}"
           description: "`tributary status {{ $labels.job_name }}` names who is waited for."
 
+      - alert: TributaryJobStands
+        expr: min by (job_name) (tributary_job_needed_machines) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job_name }} stands, and waits for absent machines: {{ $value }}"
+          description: "`tributary status {{ $labels.job_name }}` on a listed machine names them, and what replacing them costs."
+
       - alert: TributaryRankSlow
         expr: max by (job_name, rank) (rate(tributary_rank_awaited_seconds_total[5m])) > 0.25
         for: 5m

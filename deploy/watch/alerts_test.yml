@@ -28,6 +28,22 @@ tests:
               description: "`tributary status digits` names who is waited for."
       - {eval_time: 5m, alertname: TributaryJobWaits, exp_alerts: []}
 
+  - name: a job that stands, after one launcher was only cut off
+    interval: 1m
+    input_series:
+      - {series: 'tributary_job_needed_machines{job_name="fit", instance="a:8470"}', values: "4 4 4 4 3 3 3 0"}
+      - {series: 'tributary_job_needed_machines{job_name="fit", instance="b:8470"}', values: "0 0 0 0 3 3 3 0"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TributaryJobStands, exp_alerts: []}
+      - eval_time: 6m
+        alertname: TributaryJobStands
+        exp_alerts:
+          - exp_labels: {severity: page, job_name: fit}
+            exp_annotations:
+              summary: "fit stands, and waits for absent machines: 3"
+              description: "`tributary status fit` on a listed machine names them, and what replacing them costs."
+      - {eval_time: 7m, alertname: TributaryJobStands, exp_alerts: []}
+
   - name: a rank that is slowing the job down, seen by two servers
     interval: 1m
     input_series:

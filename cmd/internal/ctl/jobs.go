@@ -60,7 +60,7 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 		fmt.Fprintln(w, "JOB\tSTATE\tSTEP\tWORKERS\tCOORDINATOR\tCOPIES\tWAITING FOR")
 		for i := range all {
 			s := &all[i]
-			fmt.Fprintf(w, "%s\t%s\t%d/%d\t%d\t%s\t%s\t%s\n", s.Job, s.State, s.Step, s.Steps, s.Live(), cmp.Or(s.Coordinator, recs[i].Coordinator), copiesCell(s), s.WaitingFor)
+			fmt.Fprintf(w, "%s\t%s\t%d/%d\t%d\t%s\t%s\t%s\n", s.Job, stateInWords(s), s.Step, s.Steps, s.Live(), cmp.Or(s.Coordinator, recs[i].Coordinator), copiesCell(s), s.WaitingFor)
 		}
 		return errors.Join(err, w.Flush())
 	})

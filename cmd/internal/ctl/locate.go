@@ -125,7 +125,11 @@ func useActive(flags *follow.ClusterFlags, run *localrun.Run) (location, error) 
 }
 
 func useEnded(run *localrun.Run) (location, error) {
-	cli.Waiting(fmt.Sprintf("using the run in %s, which has ended", run.Dir))
+	state := "has ended"
+	if len(run.Absence().Jobs) > 0 {
+		state = "waits for absent machines"
+	}
+	cli.Waiting(fmt.Sprintf("using the run in %s, which %s", run.Dir, state))
 	return location{ended: run}, nil
 }
 

@@ -41,6 +41,11 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	absence := c.absenceAt(at)
+	reported, stands := absence.Status(c.Job)
+	if stands && reported.WaitingFor.Kind == watch.ForBroker {
+		return c.printStanding(cli.Out, reported)
+	}
 	if at.ended != nil {
 		s, err := at.ended.Status(ctx, c.Job)
 		if err != nil {
@@ -50,12 +55,15 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
-		if err != nil {
+		if err != nil && stands {
+			return c.printStanding(cli.Out, reported)
+		} else if err != nil {
 			return c.printUnstored(ctx, link, err)
 		}
 		s := follow.NewPoller(link, rec).Status(ctx)
 		err = admin.CountCopies(ctx, link.NATS(), a, &s)
 		s.MissingRoutes = comm.MissingRoutes(ctx, link.NATS())
+		absence.AddTo(&s)
 		if c.JSON {
 			return errors.Join(err, json.NewEncoder(cli.Out).Encode(statusJSON(s)))
 		}
@@ -103,7 +111,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	if s.Age >= 2 && !s.Ended() {
 		age = fmt.Sprintf(", as of %s ago", watch.Span(s.Age))
 	}
-	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d%s\n", s.Job, s.State, words.step, s.Step, s.Steps, age)
+	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d%s\n", s.Job, stateInWords(s), words.step, s.Step, s.Steps, age)
 	loss, evaluation := follow.FormatMeasures(s)
 	fmt.Fprintf(w, "progress\t%s, %s, %.1f %ss/s, %.1f MB/s\n", loss, evaluation, s.StepsPerSec, words.step, s.MBPerSec)
 	if s.Privacy != nil {
@@ -315,7 +323,7 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 		hint(x.Hint, "")
 	}
-	for _, verdict := range []func() (watch.Verdict, bool){s.ExcessVerdict, s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
+	for _, verdict := range []func() (watch.Verdict, bool){s.AbsenceVerdict, s.ExcessVerdict, s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
 		if x, warns := verdict(); warns && x.Text != v.Text {
 			fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 			hint(x.Hint, x.Command)

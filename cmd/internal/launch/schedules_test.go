@@ -50,7 +50,7 @@ var endings = []event{
 
 // The first 20 schedules have every disturbance and every ending, with and without --until-finished.
 func TestSchedules(t *testing.T) {
-	for seed := range tier.Pick(20, 200, 2000) {
+	for seed := range tier.Schedules(t, tier.Pick(20, 200, 2000)) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			inWorld(t, seed, func(w *world) {
 				w.drawFlags(seed%2 == 0)
@@ -329,6 +329,11 @@ func (w *world) overlapFailures() {
 		}
 		w.pause(4 * time.Second)
 	}
+	w.recoverUnderScheduler(signalled...)
+}
+
+// recoverUnderScheduler starts the machines that end, until all work and the given launchers have ended.
+func (w *world) recoverUnderScheduler(signalled ...*boot) {
 	var since time.Time
 	w.await("the run to recover", func() bool {
 		if w.startMissing(); slices.ContainsFunc(signalled, (*boot).runs) || !w.allWork() || since.IsZero() {

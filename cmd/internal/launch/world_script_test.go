@@ -28,9 +28,10 @@ const jobName = "fit"
 // until the schedule finishes it.
 const jobFile = `{name: fit, steps: 1000, chunk: 8, data: {name: none}, checkpoint: {every: 4},
   ranks: %[1]s, workers: %[1]s, servers: 0, replicas: %[2]s, shards: %[3]d,
-  optimizer: {rule: sgd, hyper: {lr: 1}}, model: {kind: tensors, tensors: [{name: w, shape: [40]}]}}`
+  optimizer: {rule: sgd, hyper: {lr: 1}}, model: {kind: tensors, tensors: [{name: w, shape: [64]}]}}`
 
 const (
+	modelSize  = 64 // Eight machines each get a chunk.
 	firstValue = 2000
 	stepTime   = time.Second
 )
@@ -110,8 +111,14 @@ func (s script) submit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	first := &admin.First{Params: admin.Values(slices.Repeat([]float32{firstValue}, 40)), Ask: s.link.Ask}
-	if _, err = admin.SubmitFrom(ctx, s.link, job.NewRecord(spec, nil), first); errors.Is(err, admin.ErrExists) {
+	first := &admin.First{Params: admin.Values(slices.Repeat([]float32{firstValue}, modelSize)), Ask: s.link.Ask}
+	var m training.Machines
+	if err := json.Unmarshal([]byte(s.env["RUN_MACHINES"]), &m); err != nil {
+		return err
+	}
+	rec := job.NewRecord(spec, nil)
+	rec.ThirdCopy = m.ThirdCopy
+	if _, err = admin.SubmitFrom(ctx, s.link, rec, first); errors.Is(err, admin.ErrExists) {
 		return nil
 	}
 	return err

@@ -27,6 +27,9 @@ func (s *Server) Handler() *http.ServeMux {
 	mux.HandleFunc("GET /curves", s.serveCurves)
 	mux.HandleFunc("GET /brief", s.serveBrief)
 	mux.HandleFunc("GET /stream", s.serveStream)
+	if s.Metrics != nil {
+		mux.Handle("GET /metrics", s.Metrics)
+	}
 	for name, b := range assets() {
 		pattern := "GET /" + name
 		if name == "page.html" {

@@ -30,9 +30,10 @@ import (
 // Server shows the runs in some folders and the jobs of a cluster. Close it with
 // [Server.End]. The fields must not change once it serves.
 type Server struct {
-	Folders []string // Each is a run or contains runs. They need not exist yet.
-	Cluster Cluster  // may be nil
-	Home    string   // the folder of the run that the home page shows; if empty, it lists all runs
+	Folders []string     // Each is a run or contains runs. They need not exist yet.
+	Cluster Cluster      // may be nil
+	Home    string       // the folder of the run that the home page shows; if empty, it lists all runs
+	Metrics http.Handler // answers /metrics; may be nil
 	// Dial, which may be nil, connects to the cluster of the `tributary up` that is running in a folder. The result c
 	// is nil if the cluster cannot be reached. Calling hangUp disconnects.
 	Dial func(folder string) (c Cluster, hangUp func())

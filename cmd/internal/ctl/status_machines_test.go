@@ -1,0 +1,39 @@
+package ctl
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/machines"
+	"tributary/watch"
+)
+
+func TestStatusOfAJobThatStands(t *testing.T) {
+	folder := machines.Folder{Dir: t.TempDir()}
+	locks := folder.Locks()
+	wait := watch.Wait{Kind: watch.ForBroker, Names: []string{"b", "c"}, Text: "b and c", Hint: "It costs 5 steps."}
+	text, err := json.Marshal(localrun.Absence{Machines: wait.Names, Jobs: map[string]localrun.Standing{"fit": {Wait: wait, Checkpoint: 7, Steps: 9}}})
+	if err = errors.Join(err, locks.Take(), os.WriteFile(filepath.Join(folder.Launcher(), localrun.AbsenceFile), text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	var c StatusCmd
+	c.Creds = filepath.Join(folder.Dir, "keys", "operator.creds")
+	s, _ := c.absenceAt(location{}).Status("fit")
+	var out strings.Builder
+	for _, c.JSON = range []bool{false, true} {
+		err = errors.Join(err, c.printStanding(&out, s))
+	}
+	for _, want := range []string{"fit: standing still, step 7 of 9", "waiting for  b and c", wait.Hint, `"state":"unknown"`, `"needed_machines":["b","c"]`} {
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in:\n%s%v", want, &out, err)
+		}
+	}
+	if err := locks.Release(); err != nil || c.absenceAt(location{}).Machines != nil {
+		t.Errorf("the file of a dead launcher counts: %v", err)
+	}
+}
