@@ -34,6 +34,7 @@ type loadedState struct {
 type stateLoads struct {
 	loaded   map[stateKey]loadedState
 	receiver *pieces.Receiver[stateKey] // nil before the first offer
+	lastNorm stepNorm
 }
 
 // LoadState returns the messages that request the opaque application state that rank had before step, without its
@@ -161,6 +162,9 @@ func (rs *rankSet) handleState(m *wire.Message) {
 		refusal = m.Code
 	}
 	k := stateKeyOf(m)
+	if k.rank == 0 && rs.awaits(k, m) {
+		rs.lastNorm = stepNorm{k.step, normOf(m)}
+	}
 	switch {
 	case !rs.awaits(k, m):
 	case offered:

@@ -259,6 +259,19 @@ func shorten[T Float](g []T, factor float64) {
 // ClipsNorm reports whether a bound on the norm changes a gradient with the given sum of squares.
 func ClipsNorm(squares, bound float64) bool { return normFactor(squares, bound) != 1 }
 
+// UnclippedNorm returns the norm over the model that [Clip] has bounded in the completed step k of a rule. ok is false
+// if that step has no such bound.
+func UnclippedNorm(rule *Spec, k *Step) (norm float64, ok bool) {
+	want := &clipReductions[clipModel]
+	for i, sums := range k.Reduced {
+		of := rule.Phases[k.Phase].Passes[i].Reduce
+		if len(of) == 1 && len(sums) == 1 && of[0].Name == want.Name && of[0].Over == want.Over {
+			return math.Sqrt(sums[0][0]), true
+		}
+	}
+	return 0, false
+}
+
 // normFactor is min(1, bound/(√sum + 10⁻⁶)); a NaN is not below 1.
 func normFactor(sum, bound float64) float64 {
 	return min(1, bound/(math.Sqrt(sum)+1e-6))

@@ -33,6 +33,17 @@ func (n BodyLen) Put(h *Header) { h.Lo = n.Bytes }
 // BodyLenOf returns the length in a State.
 func BodyLenOf(h *Header) BodyLen { return BodyLen{h.Lo} }
 
+// Norm is the norm, before clipping, of the gradient in the update that precedes a state.
+type Norm struct{ Value float64 }
+
+const normMetric = "norm"
+
+// Put writes n to the header of a State.
+func (n Norm) Put(h *Header) { h.Text, h.Value = normMetric, n.Value }
+
+// NormOf returns the norm in a State, and reports whether it has one.
+func NormOf(h *Header) (Norm, bool) { return Norm{h.Value}, h.Text == normMetric }
+
 // OfferedState identifies the parts of a state in an OfferState.
 type OfferedState [NumStateParts]pieces.Ref
 

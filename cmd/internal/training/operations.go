@@ -19,6 +19,7 @@ func (s *Session) operations() attach.Operations {
 		"awaited":  attach.Ask(s.jobs.awaited, cluster),
 		"lookup":   attach.Do(s.tables.lookup, cluster),
 		"load":     attach.Ask(s.load, cluster),
+		"states":   attach.Ask(s.allStates, cluster),
 		"follow":   attach.Ask(s.follower.follow, cluster),
 		"stop":     attach.Do(s.jobs.stop, admin("stopping a job")),
 		"delete":   attach.Ask(s.jobs.delete, admin("tributary.delete")),

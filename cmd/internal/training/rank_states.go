@@ -9,6 +9,7 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/attach"
 	"tributary/comm/wire"
+	"tributary/protocol"
 )
 
 // A short state travels in a request or a reply. A longer one, and the body of any state, pass through shared memory: one
@@ -163,8 +164,20 @@ func (s *rankStates) rankState(ctx context.Context, q *stateRequest) (stateReply
 	case !q.Body && (!q.Shared || !s.worker.Plan().InPieces(len(state))):
 		return stateReply{State: state}, nil
 	}
-	r, err := s.growArea(q.part(), len(state))
-	copy(s.areas[q.part()].Bytes(), state)
+	return s.passShared(q.part(), state)
+}
+
+// passHeads returns a reply that has the bytes of some heads, or locates them if they are long.
+func (s *rankStates) passHeads(heads []byte) (stateReply, error) {
+	if len(heads) <= protocol.MaxStateBytes {
+		return stateReply{State: heads}, nil
+	}
+	return s.passShared(wire.StateHead, heads)
+}
+
+func (s *rankStates) passShared(part wire.StatePart, data []byte) (stateReply, error) {
+	r, err := s.growArea(part, len(data))
+	copy(s.areas[part].Bytes(), data)
 	return r, err
 }
 

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"tributary/client"
 	"tributary/cmd/internal/attach"
 	"tributary/comm/wire"
+	"tributary/job/plan"
 	"tributary/table"
 )
 
@@ -78,6 +80,8 @@ type loadRequest struct {
 	Name     string `json:"name"`      // of the job
 	Protocol int    `json:"protocol"`  // see [OpenRequest]
 	AsWorker bool   `json:"as_worker"` // The parent is one of the job's workers, so a worker's credentials are enough.
+	// Slot names an optimizer state tensor to read in place of the parameters.
+	Slot string `json:"slot"`
 }
 
 type loadReply struct {
@@ -85,6 +89,19 @@ type loadReply struct {
 	*work
 	// StoresBase says that the job's checkpoints have a quantized base, which this reply lacks.
 	StoresBase bool `json:"stores_base,omitempty"`
+}
+
+// fetchVector reads the named optimizer state tensor of a job that has ended, or its parameters if slot is empty.
+// The result is nil if the job has no such tensor with a value for each parameter.
+func (s *Session) fetchVector(ctx context.Context, pipe *plan.Pipeline, slot string) (*client.Snapshot, error) {
+	if slot == "" {
+		return s.Reader().Fetch(ctx, pipe)
+	}
+	i := slices.Index(slotsOf(pipe.Rule.Spec()), slot)
+	if i < 0 {
+		return nil, nil
+	}
+	return s.Reader().FetchSlot(ctx, pipe, i)
 }
 
 // load returns the latest model of a job without joining it.
@@ -101,8 +118,8 @@ func (s *Session) load(ctx context.Context, q *loadRequest) (r loadReply, err er
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.DownloadTime(pipe.Layout.P))
 	defer cancel()
-	x, err := s.Reader().Fetch(ctx, pipe)
-	if err != nil {
+	x, err := s.fetchVector(ctx, pipe, q.Slot)
+	if x == nil {
 		return r, err
 	}
 	r.work, err = s.valuesReply(0, x.Step, x.Params)

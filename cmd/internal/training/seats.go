@@ -28,6 +28,7 @@ type stepper interface {
 
 	LoadState(ctx context.Context, rank int, step uint64) ([]byte, error)
 	LoadStateBody(ctx context.Context, rank int, step uint64) ([]byte, error)
+	LoadStates(ctx context.Context, ranks int, step uint64) (client.States, error)
 	EvalParams(context.Context, *client.Work) ([]float32, error)
 	Reference(context.Context, *client.Work) ([]float32, error)
 	Slot(ctx context.Context, work *client.Work, i int) ([]float32, error)
