@@ -301,14 +301,14 @@ class Trainer(SameBits, Forked):
         """Its successor evaluates and saves in its place."""
         self.compare(2, "kill")
 
-    def test_a_step_is_not_saved_twice_when_the_lead_moves(self):
+    def test_the_new_leader_saves_the_step_at_which_the_lead_moves(self):
         def script(_, job, **options):
             trainer = tributary.hf.Trainer(Network(), arguments(), train_dataset=examples(0), eval_dataset=examples(1),
                                            job=job, ranks=2, job_options=options)
-            with mock.patch("tributary.hf._forms.Ranked.has_first_rank", property(lambda form: form.step >= 2)):
+            with mock.patch("tributary.hf._forms.Synchronous.has_first_rank", property(lambda form: form.step >= 2)):
                 trainer.train()
 
-        self.assertEqual([path.name for path in self.fork(1, script).glob("out/checkpoint-*")], ["checkpoint-4"])
+        self.assertCountEqual([path.name for path in self.fork(1, script).glob("out/checkpoint-*")], ["checkpoint-2", "checkpoint-4"])
 
     def test_released_scripts_keep_their_results(self):
         class Masking:

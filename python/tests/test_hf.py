@@ -67,6 +67,10 @@ class HuggingFace(unittest.TestCase):
         trainer.train()
         return trainer
 
+    def assert_same_figures(self, trainer, plain):
+        for key in "loss", "grad_norm", "train_loss":
+            torch.testing.assert_close(logged(trainer, key), logged(plain, key), atol=5e-5, rtol=0)
+
     def crash_at(self, step):
         class Crash(transformers.TrainerCallback):
             def on_step_begin(self, args, state, control, **_):
@@ -85,8 +89,7 @@ class HuggingFace(unittest.TestCase):
         self.assertEqual(logged(resumed, "learning_rate"), logged(plain, "learning_rate"))
         self.assertEqual(list(logged(resumed, "eval_loss")), [8, 12])
         self.assertEqual(sorted(os.listdir(self.dir / "job")), ["checkpoint-12", "checkpoint-6"])
-        for step, loss in logged(plain, "loss").items():
-            self.assertAlmostEqual(logged(resumed, "loss")[step], loss, places=4)
+        self.assert_same_figures(resumed, plain)
 
         late = self.trainer()
         with self.assertLogs("tributary", "WARNING") as logs:
@@ -280,9 +283,32 @@ class HuggingFace(unittest.TestCase):
         with self.assertRaises(MemoryError):
             trainer(Crash()).train()
         (self.dir / "job" / "checkpoint-6").mkdir()  # as after a kill while it was written
+        self.assertEqual(trainer().train().global_step, 6)
+        self.assertTrue((self.dir / "job" / "checkpoint-6" / "trainer_state.json").exists())
+
+    def test_logs_that_are_rarer_than_the_rows_in_the_notes(self):
+        changes = {"max_steps": 19, "logging_steps": 18, "save_strategy": "no"}
+        plain = self.plain(llama.in_job_order(19, 2), **changes)
+        for job, options in ("overlapped", {"settings": {"chunk": 256}}), ("in-workers", {"rule": "external"}):
+            with self.assertRaises(MemoryError):
+                self.trainer(changes, job=job, job_options=options, callbacks=self.crash_at(17)).train()
+            resumed = self.trainer(changes, job=job, job_options=options)
+            resumed.train()
+            self.assert_same_figures(resumed, plain)
+
+    def test_callback_that_needs_a_batch_before_the_end_of_a_step(self):
+        class Needs(transformers.TrainerCallback):
+            def on_pre_optimizer_step(self, *_, **__):
+                self.seen = True
+
+            def on_step_end(self, *_, **__):
+                del self.seen
+
+        with self.assertRaises(MemoryError):
+            self.trainer({"max_steps": 2}, callbacks=self.crash_at(1)).train()
         with self.assertLogs("tributary") as logs:
-            self.assertEqual(trainer().train().global_step, 8)
-        self.assertIn("before it had evaluated and saved step 6", "".join(logs.output))
+            self.assertEqual(self.trainer({"max_steps": 2}, callbacks=[Needs()]).train().global_step, 2)
+        self.assertIn("cannot repeat on_step_end of step 1", "".join(logs.output))
 
     def test_loss_that_ignores_the_token_count(self):
         class Ignores(Trainer):

@@ -151,7 +151,40 @@ class Lightning(Launch):
         self.cluster.serve("ps-1")
         self.assertEqual(until(14), (1, []))
         next((self.dir / "lost").glob(".*.state")).unlink()
-        self.assertEqual(until(15), (0, [True]))
+        self.assertEqual(until(15), (1, []))
+
+    def test_large_state_stays_in_the_file(self):
+        class Large(lit.pl.Callback):
+            def __init__(self):
+                self.counts = torch.zeros(2**16)
+
+            def on_validation_end(self, *_):
+                self.counts += 1
+
+            def state_dict(self):
+                return {"counts": self.counts}
+
+            def load_state_dict(self, state):
+                self.counts = state["counts"]
+
+        def until(step):
+            with logged() as lines, self.assertRaises(MemoryError):
+                self.fit(lit.Module(at=crash_at(step)), "large", callbacks=[large := Large()])
+            return large.counts[0].item(), ["cannot find the state" in line for line in lines]
+
+        self.assertEqual([until(8), until(9)], [(2, []), (2, [])])
+        next((self.dir / "large").glob(".*.state")).unlink()
+        self.assertEqual(until(10), (0, [True]))
+
+    def test_a_loaded_timer_does_not_add_its_own_time(self):
+        timer = lit.pl.callbacks.Timer()
+        trainer = lit.trainer(self.dir, callbacks=[timer])
+        kept = tributary.lightning._kept.KeptState(trainer, [timer], mock.Mock(save_plateaus=dict))
+        with mock.patch("time.monotonic", return_value=0) as now:
+            timer.on_train_start(trainer, None)
+            now.return_value = 100
+            kept.load(kept.save(), 0)
+            self.assertEqual(timer.time_elapsed(), 100)
 
     def test_each_start_has_its_own_working_directory(self):
         for crash in 9, None:
@@ -160,8 +193,8 @@ class Lightning(Launch):
                 trainer = self.fit(lit.Module(at=crash_at(crash)), "moving", max_epochs=3, default_root_dir=".")
                 self.assertEqual(torch.load(trainer.checkpoint_callback.best_model_path, weights_only=False)["global_step"], 8)
 
-    def test_a_new_leader_keeps_the_last_ones_log(self):
-        for job, version, new in ("numbered", 3, "version_4"), ("titled", "run", "run_1"):
+    def test_a_new_leader_continues_the_last_ones_log(self):
+        for job, version in ("numbered", 3), ("titled", "run"):
             def logger():
                 return lit.pl.loggers.CSVLogger(self.dir, job, version, flush_logs_every_n_steps=1)
 
@@ -169,7 +202,7 @@ class Lightning(Launch):
                 with logged(), contextlib.suppress(MemoryError):
                     self.fit(lit.Module(at=crash_at(crash)), job, max_epochs=2, logger=logger())
             rows = {file.parent.name: len(file.read_text().splitlines()) - 1 for file in (self.dir / job).glob("*/metrics.csv")}
-            self.assertEqual(rows, {os.path.basename(logger().log_dir): 1, new: 1})
+            self.assertEqual(rows, {os.path.basename(logger().log_dir): 2})
 
     def test_a_process_that_takes_the_lead_keeps_that_log_too(self):
         """It has chosen its version before the first leader wrote there."""
@@ -277,10 +310,8 @@ class Lightning(Launch):
         first.on_validation_start = lambda: crash_at(4)(first)
         with self.assertRaises(MemoryError):
             self.fit(first, "unvalidated", max_epochs=3)
-        for module, missed in (lit.Module(at=crash_at(8)), True), (lit.Module(), False):
-            with self.assertLogs("tributary") as logs, contextlib.suppress(MemoryError):
-                self.fit(module, "unvalidated", max_epochs=3)
-            self.assertEqual("before it had validated and saved epoch" in "".join(logs.output), missed)
+        self.fit(second := lit.Module(), "unvalidated", max_epochs=3)
+        self.assertEqual(second.validated, [(0, 4), (1, 8), (2, 12)])
 
     def test_checkpoints_continue_on_either_side(self):
         twin, limits = lit.Module(8), {"val_check_interval": 2, "limit_train_batches": 6, "callbacks": []}

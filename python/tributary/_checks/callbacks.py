@@ -38,8 +38,8 @@ class CallbackWatch:
         for callback in [c for c, before in zip(self._watched, self._before) if prints_of(c.state_dict()) != before]:
             self._watched.remove(callback)
             log.warning(
-                "job %r: the state of the callback %s changes with the training batches, so a restart loses its "
-                "updates since the last validation or epoch, and it counts once for each rank of a process: "
+                "job %r: the state of the callback %s changes with the training batches, so it counts once for "
+                "each rank of a process, and a restart may lose updates: "
                 "update it in on_train_batch_start, and pass the callback to adopt as store=",
                 self._job,
                 type(callback).__name__,

@@ -1,15 +1,35 @@
 """Keeps a new leader from deleting the metrics.csv of the last one, as a CSVLogger of Lightning does when it opens."""
 
 import os
+import sys
 from typing import Any, Iterable
 
 
 def begin_new_versions(loggers: Iterable[Any]) -> None:
     """Moves each CSVLogger whose folder another process has written to the next version that does not exist."""
     for logger in loggers:
-        is_csv = any(cls.__name__ == "CSVLogger" for cls in type(logger).__mro__)
-        if is_csv and {"_fs", "_version", "_experiment"} <= vars(logger).keys() and _is_taken(logger):
+        if is_csv(logger) and _is_taken(logger):
             _move(logger)
+
+
+def is_csv(logger: Any) -> bool:
+    """Reports whether a logger is a CSVLogger with the known attributes."""
+    is_named = any(cls.__name__ == "CSVLogger" for cls in type(logger).__mro__)
+    return is_named and {"_fs", "_version", "_experiment"} <= vars(logger).keys()
+
+
+def open_without_deleting(logger: Any) -> Any:
+    """Gives a leader's CSVLogger a writer for its present version, and returns that writer."""
+    modules = (sys.modules[cls.__module__] for cls in reversed(type(logger).__mro__) if cls.__name__ == "CSVLogger")
+    writer = next(modules)._ExperimentWriter
+    if logger._experiment is not None and logger._experiment.log_dir != logger.log_dir:
+        logger._experiment = None
+    check = writer._check_log_dir_exists
+    writer._check_log_dir_exists = lambda _: None
+    try:
+        return logger.experiment
+    finally:
+        writer._check_log_dir_exists = check
 
 
 def _is_taken(logger: Any) -> bool:

@@ -1,6 +1,7 @@
 """Asks about a job, and stops it, without joining it."""
 
-from typing import NamedTuple, Optional
+import contextlib
+from typing import Iterator, NamedTuple, Optional
 
 from ..worker import Worker, flags
 
@@ -50,9 +51,16 @@ def stop(job: str, connection: dict) -> None:
 
 
 def _ask(op: str, job: str, connection: dict) -> dict:
+    with connected(connection) as worker:
+        return worker.ask(op, name=job)
+
+
+@contextlib.contextmanager
+def connected(connection: dict) -> Iterator[Worker]:
+    """Yields a worker process that joins no job."""
     worker = Worker(flags(**connection))
     try:
         worker.greet()
-        return worker.ask(op, name=job)
+        yield worker
     finally:
         worker.close()

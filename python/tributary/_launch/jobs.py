@@ -26,10 +26,11 @@ def members() -> list[Any]:
     return list(_members)
 
 
-def say_resumed(job: str, step: int, steps: int) -> None:
+def say_resumed(job: str, step: int, steps: int, keeps_state: bool = False) -> None:
     """Logs that the parameters are those of an existing job.
 
     It is a warning, since Python shows nothing lower by default. Under `tributary run`, each part is said once.
+    `keeps_state` says that a framework's adapter restores the best metric and the like.
     """
     if not run_folder.is_first_time("resumed", job, step):
         return
@@ -47,7 +48,7 @@ def say_resumed(job: str, step: int, steps: int) -> None:
         step,
         steps,
         advice,
-        variables if run_folder.is_first_time("variables") else "",
+        variables if not keeps_state and run_folder.is_first_time("variables") else "",
     )
 
 

@@ -7,11 +7,15 @@ import functools
 import json
 import os
 import tempfile
+import time
 import weakref
 import zlib
-from typing import NamedTuple, Optional
+from typing import Iterator, NamedTuple, Optional
 
 from .._base import launchers
+from .._base.watchdog import say_waiting
+
+SAVE_PATIENCE = 120.0  # seconds
 
 
 class Notice(NamedTuple):
@@ -78,6 +82,12 @@ class LeadFile:
             os.close(self._fd)
             self._fd = None
 
+    def close(self) -> None:
+        """Gives up the lock, and removes a temporary file."""
+        if self._fd is not None:
+            self._cleanup()
+            self._fd = None
+
     def read(self, wait: bool = False) -> Notice:
         """Returns the present notice. With `wait`, it first waits until no process leads."""
         held = False
@@ -121,13 +131,32 @@ def unsaved_job() -> str:
     return os.environ.get("TRIBUTARY_RUN_LAST_SAVE", "")
 
 
-def claim_folder(folder: str) -> bool:
-    """Makes this process the one that writes a finished job's results to a folder, unless another process is."""
+def hidden_file(folder: str, ending: str) -> str:
+    """Returns the path of a file that belongs to an output folder."""
     folder = os.path.realpath(folder)
-    os.makedirs(folder, exist_ok=True)
     # Containers that share a mounted folder do not share its parent.
     place = folder if os.path.ismount(folder) else beside(folder)
-    file = _lasting(os.path.join(place, f".tributary-{os.path.basename(folder)}.claim"), temporary=True)
+    return os.path.join(place, f".tributary-{os.path.basename(folder)}.{ending}")
+
+
+@contextlib.contextmanager
+def saving_alone(folder: str) -> Iterator[None]:
+    """Waits while a former leader still saves to a folder. That process may hang, so the wait is limited."""
+    file = LeadFile(hidden_file(folder, "saving"), temporary=True)
+    deadline = time.monotonic() + SAVE_PATIENCE
+    while not file.claim() and not unsaved_job() and time.monotonic() < deadline:
+        say_waiting()
+        time.sleep(0.05)
+    try:
+        yield
+    finally:
+        file.close()
+
+
+def claim_folder(folder: str) -> bool:
+    """Makes this process the one that writes a finished job's results to a folder, unless another process is."""
+    os.makedirs(folder, exist_ok=True)
+    file = _lasting(hidden_file(folder, "claim"), temporary=True)
     if not file.claim():
         file.release()
         return bool(unsaved_job())

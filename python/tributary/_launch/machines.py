@@ -5,6 +5,7 @@ import functools
 import json
 import os
 import pathlib
+import socket
 
 
 def _place() -> dict:
@@ -14,6 +15,12 @@ def _place() -> dict:
 def prefix() -> str:
     """Returns the start of a worker's name. It gives the first ranks to the first machine."""
     return _place().get("prefix", "")
+
+
+def name() -> str:
+    """Returns this machine's name for a message, with its number in the list if there is one."""
+    number = prefix().lstrip("m0").rstrip("-")
+    return f"machine {number} ({socket.gethostname()})" if number else socket.gethostname()
 
 
 def follows() -> bool:

@@ -3,7 +3,6 @@
 from typing import Callable, Iterable, Optional
 
 from ..ranks import Common, load
-from ..session import Session
 from .member import Member
 
 
@@ -39,7 +38,7 @@ class Notes:
         if rank in self._unread or rank not in self._of:
             self._unread.discard(rank)
             self._extended.pop(rank, None)
-            stored = self._member.ask(lambda session: _read(session, rank, step)) if step else {}
+            stored = self._member.ask(lambda session: notes_in(session.state(rank, step))) if step else {}
             notes = self._of[rank] = self._of.get(rank, {}) if stored is None else stored
             if notes.get("steps", self._member.steps) != self._member.steps:
                 self._extended[rank] = step, notes.pop("orders", {})
@@ -82,7 +81,7 @@ class Notes:
         return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, self._of.get(rank))
 
 
-def _read(session: Session, rank: int, step: int) -> Optional[dict]:
-    data = session.state(rank, step)
+def notes_in(data: Optional[bytes]) -> Optional[dict]:
+    """Returns the notes in a rank's state, if it has any."""
     state = load(data) if data else None
     return state.get("notes") if isinstance(state, dict) and "tributary.common" in state else None

@@ -112,6 +112,16 @@ class SchedulerReplay:
                     self._pass(passed)
             self._step = step
 
+    @contextlib.contextmanager
+    def borrowed(self) -> Iterator[None]:
+        """Lets the block `move` schedulers that other code steps, and puts them back afterwards."""
+        before = self._save()
+        self._restore(self._origin)
+        try:
+            yield
+        finally:
+            self._restore(before)
+
     def _pass(self, step: int) -> None:
         """Steps the schedulers as the loop does after an optimizer step."""
         for scheduler in self._schedulers:

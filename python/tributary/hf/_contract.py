@@ -12,6 +12,8 @@ CONTRACT = Contract(
         "Trainer": (
             # The adapter replaces these methods.
             "_inner_training_loop",
+            "_save_checkpoint",
+            "_save_optimizer_and_scheduler",
             "create_accelerator_and_postprocess",
             # It writes these attributes.
             "_created_lr_scheduler",

@@ -18,6 +18,7 @@ from ..diloco import DiLoCo
 from ..errors import Invalid
 from ..torch import Optimizer
 from ._stream import Stream
+from ._totals import Row, note_step
 
 
 class Form(abc.ABC):
@@ -25,6 +26,7 @@ class Form(abc.ABC):
 
     optimizer: Any  # the one that the Trainer and its callbacks see
     job: Any  # the Optimizer, DiLoCo or Learner
+    grad_norm: Any = None  # of the last step, if this process has clipped it
 
     @property
     def ended(self) -> bool:
@@ -128,12 +130,27 @@ class Synchronous(Ranked):
     def __init__(
         self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict
     ) -> None:
-        self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
+        self.optimizer = self.job = wrap(model, optimizer, clip=clip, _open={"keeps_state": True}, **options)
         self._follow(self.job, 1)
 
     @property
     def step(self) -> int:
         return self._due.steps_done
+
+    @property
+    def has_first_rank(self) -> bool:
+        return self._due.leads
+
+    @property
+    def may_send_early(self) -> bool:
+        """Whether the notes may leave during the backward pass."""
+        return self._loop.overlap.is_on
+
+    def note_totals(self, row: Row) -> None:
+        """Adds a step of the rank that is due to its notes, unless they have left."""
+        if not self._loop.overlap.begun:
+            losses, flos = zip(*self._loop.member.site.all([row.loss, row.flos]))
+            note_step(self._loop.notes.of_rank(), row._replace(loss=sum(losses) / len(losses), flos=sum(flos)))
 
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
         self.job.record(examples=weight)
@@ -169,7 +186,8 @@ class Local(Form):
         if scaler is not None:
             scaler.unscale_(self.optimizer)
         if self._clip:
-            torch.nn.utils.clip_grad_norm_([p for g in self.optimizer.param_groups for p in g["params"]], self._clip)
+            parameters = [p for g in self.optimizer.param_groups for p in g["params"]]
+            self.grad_norm = torch.nn.utils.clip_grad_norm_(parameters, self._clip)
         if scaler is None:
             self.optimizer.step()
         else:

@@ -1,4 +1,7 @@
-"""Restores a Trainer's history from the last checkpoint folder when a process takes the lead."""
+"""Restores a Trainer's history from the last checkpoint folder when a process takes the lead.
+
+The job's own state then replaces it, except with DiLoCo, for large states of callbacks, and after a step of 0.8.0.
+"""
 
 import logging
 import os
@@ -11,14 +14,15 @@ from transformers.trainer_callback import DefaultFlowCallback, ExportableState, 
 log = logging.getLogger("tributary")
 
 
-def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
+def continue_history(trainer: Any, epoch_ended: bool, running: bool, repeats: bool = False) -> None:
     """Continues the log, the best metric and the state of callbacks.
 
     If the job is `running`, it warns of an evaluation or a
-    checkpoint that the last leading process has left undone.
+    checkpoint that the last leading process has left undone. If this process `repeats` the end of the step, that
+    step's checkpoint does not count.
     """
     state = trainer.state
-    saved = _last_state(trainer.args.output_dir or "", trainer.state.global_step)
+    saved = _last_state(trainer.args.output_dir or "", state.global_step - repeats)
     if saved is not None:
         state.log_history = saved.log_history + [
             entry for entry in state.log_history if entry["step"] > saved.global_step
@@ -40,6 +44,7 @@ def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
         flow.on_epoch_end(trainer.args, state, due)
     if (
         running
+        and not repeats
         and (due.should_evaluate or due.should_save)
         and (saved is None or saved.global_step < state.global_step)
     ):

@@ -15,7 +15,7 @@ CONTRACT = Contract(
         "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
         "_accelerator_connector": ("_layer_sync", "cluster_environment"),
         "_data_connector": ("prepare_data",),
-        "_logger_connector": ("reset_results",),
+        "_logger_connector": ("_callback_metrics", "reset_results"),
         "fit_loop": (
             "_can_stop_early",
             "_data_fetcher",
@@ -31,6 +31,7 @@ CONTRACT = Contract(
         ),
         "epoch_loop": (
             "_batches_that_stepped",
+            "_results",
             "_should_check_val_fx",
             "advance",
             "automatic_optimization",
@@ -38,6 +39,8 @@ CONTRACT = Contract(
             "on_advance_end",
             "update_lr_schedulers",
         ),
+        "ModelCheckpoint": ("_fs", "_last_checkpoint_saved", "_last_global_step_saved", "file_exists"),
+        "ExperimentWriter": ("_check_log_dir_exists", "metrics_file_path", "metrics_keys"),
         "loggers.utilities": ("_log_hyperparams",),
     },
 )
@@ -77,6 +80,8 @@ def check_lightning(trainer: Any) -> None:
     parts = {name: getattr(trainer, name, None) for name in ("strategy", *CONTRACT.names["Trainer"])}
     parts.update(Trainer=trainer, fit_loop=trainer.fit_loop, epoch_loop=getattr(trainer.fit_loop, "epoch_loop", None))
     classes = {label: None if part is None else type(part) for label, part in parts.items()}
+    classes["ModelCheckpoint"] = sys.modules[package].callbacks.ModelCheckpoint
+    classes["ExperimentWriter"] = getattr(sys.modules.get(f"{package}.loggers.csv_logs"), "ExperimentWriter", None)
     CONTRACT.check(
         package.partition(".")[0], {**classes, "loggers.utilities": sys.modules.get(f"{package}.loggers.utilities")}
     )

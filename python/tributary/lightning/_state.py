@@ -37,6 +37,17 @@ class Schedules(SchedulerReplay):
         for group, rate in zip(self._optimizer.param_groups, rates):
             group["lr"] = rate
 
+    def save_plateaus(self) -> dict:
+        """Returns the state of the schedulers that follow a metric, with the rates. It is empty without any."""
+        return {"plateaus": [s.state_dict() for s in self.plateaus], "rates": self.rates} if self.plateaus else {}
+
+    def load_plateaus(self, saved: dict, step: int) -> None:
+        """Loads a result of `save_plateaus` from a step, and moves the other schedulers there."""
+        self.move(step)
+        for scheduler, state in zip(self.plateaus, saved["plateaus"]):
+            scheduler.load_state_dict(state)
+        self.set_rates(saved["rates"])
+
     def begin(self, step: int, epoch_steps: int) -> None:
         """Says for which step the schedulers' present state is, and how long an epoch is."""
         self._step = step
@@ -63,7 +74,8 @@ class Schedules(SchedulerReplay):
 class SharedState:
     """The state that follows metrics, which cannot be computed again: that of callbacks and of ReduceLROnPlateau.
 
-    The leading process writes it to a file in the job's folder, for processes that restart or take over.
+    The leading process writes it to a file in the job's folder, for the processes that do not lead. A new leader
+    takes from it only what the job lacks: large states, and all states after a step of 0.8.0.
     """
 
     def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, path: str) -> None:
@@ -110,6 +122,15 @@ class SharedState:
         """Writes a file without any state before the first step, so that a missing file always means a loss."""
         self._write({"step": -1, "epoch_ends": False, "callbacks": {}, "plateaus": [], "rates": []})
 
+    def written_at(self, step: int) -> tuple[int, bool]:
+        """Returns what `restore` would return."""
+        state = self._read(step)
+        return (-1, False) if state is None else (state["step"], state["epoch_ends"])
+
+    def forget_own(self) -> None:
+        """Makes the next `restore` replace this process's own state, even if that is newer."""
+        self._noted = (-1, False)
+
     def is_missing(self, step: int) -> bool:
         """Reports whether the file lacks the state for a step, although the Trainer has one that belongs there."""
         if self._read(step) is not None:
@@ -137,16 +158,11 @@ class SharedState:
         for callback in self._callbacks:
             saved = state["callbacks"].get(callback.state_key)
             if saved and callback in self._trainer.checkpoint_callbacks and "dirpath" in saved:
-                saved = _seen_from_here(saved, state.get("cwd"))
-                callback.dirpath = saved["dirpath"]  # A restarted logger has a new version, and so a new folder.
-                callback.load_state_dict(saved)
+                load_checkpoint_state(callback, saved, state.get("cwd"))
             elif saved and current:
                 callback.load_state_dict(saved)
         if current and self._schedules.plateaus:
-            self._schedules.move(state["step"])
-            for scheduler, saved in zip(self._schedules.plateaus, state["plateaus"]):
-                scheduler.load_state_dict(saved)
-            self._schedules.set_rates(state["rates"])
+            self._schedules.load_plateaus(state, state["step"])
             self._schedules.move(step)
         return state["step"], state["epoch_ends"]
 
@@ -159,6 +175,15 @@ class SharedState:
         if state["step"] <= step:
             return state
         return next((_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step), None)
+
+
+def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> None:
+    """Loads the state of a ModelCheckpoint that a process with the working directory `cwd` has saved."""
+    saved = _seen_from_here(saved, cwd)
+    folder = str(saved["dirpath"])
+    if "://" in folder or os.path.isdir(os.path.dirname(folder) or "."):  # Another machine may have other paths.
+        callback.dirpath = saved["dirpath"]  # A restarted logger has a new version, and so a new folder.
+    callback.load_state_dict({**saved, "dirpath": callback.dirpath})
 
 
 def _seen_from_here(saved: dict, cwd: Optional[str]) -> dict:

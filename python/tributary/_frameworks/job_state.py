@@ -1,0 +1,154 @@
+"""Keeps the small state of a framework's trainer with its job, so that it follows the lead and goes back with the job.
+
+Each push of rank 0 carries the state from before the end of that step, which is its logging, evaluation and save. A
+process that leads without having made that push loads the state, and repeats the end of the step.
+"""
+
+import contextlib
+import json
+import logging
+from typing import Any, Callable, Iterator, Mapping, NamedTuple, Optional
+
+from .._base.rank_states import read_heads
+from .._launch.job_queries import connected
+from .._loop.notes import notes_in
+from .._loop.objects import MOST_BYTES, to_text
+from .._wrap.finished import Finished
+from ..errors import Done, Invalid, TributaryError
+from ..session import Session
+from ..torch import Optimizer
+
+log = logging.getLogger("tributary")
+
+KEY = "trainer"  # of the state in the notes of rank 0
+
+
+class Pushed(NamedTuple):
+    """The values that the job has kept of its last step."""
+
+    notes: list[dict]  # by rank; empty for a rank whose notes are gone
+    grad_norm: Optional[float]  # before clipping, if the job clips it
+
+    @property
+    def state(self) -> Optional[dict]:
+        """The trainer's state in the notes of rank 0."""
+        return self.notes[0].get(KEY) if self.notes else None
+
+
+class JobState:
+    """Writes and reads that state, and knows when this process needs it. A process group makes all calls together."""
+
+    def __init__(self, optimizer: Optimizer, connection: dict) -> None:
+        self.submission = optimizer._submission
+        self._job = optimizer.job
+        self._ranks = optimizer.ranks
+        self._due = optimizer._due
+        self._connection = connection
+        self._loop = None if isinstance(optimizer, Finished) else optimizer._loop
+        self._step: Optional[int] = None  # the step, the lead and the number of pulls at the last `is_stale`
+        self._led = False
+        self._pulls = 0
+
+    def is_stale(self, leads: bool) -> bool:
+        """Reports whether this process has joined, taken the lead or seen a rollback since the last call."""
+        due = self._due
+        before = self._step
+        takes_lead = leads and not self._led
+        regains = leads and due.pulls != self._pulls and 0 in due.gained
+        self._step = due.steps_done
+        self._led = leads
+        self._pulls = due.pulls
+        if before is None or self._step < before or takes_lead:
+            return True
+        if regains and self._step > before:  # If steps have committed without a slow rank 0, the job's state is older.
+            return (self.read() or {}).get("step") == self._step
+        return regains
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the next push belongs to rank 0."""
+        return self._due.rank == 0
+
+    def write(self, state: dict) -> None:
+        """Puts the state, which must have a form in JSON, into the push of rank 0 that is due."""
+        assert self._loop is not None
+        self._loop.notes.of_rank()[KEY] = {**state, "step": self._due.step + 1}
+
+    def read(self) -> Optional[dict]:
+        """Returns the state before the end of the last step. It is None at step 0, and after a step of 0.8.0."""
+        return self._fetch(1).state if self._due.steps_done else None
+
+    def read_all(self) -> Pushed:
+        """Returns the notes of all ranks, or none if they cannot be read."""
+        try:
+            return self._fetch(self._ranks)
+        except TributaryError as e:  # If the cause lasts, the next push reports it.
+            log.warning("job %r: the logged totals may cover only this process at this step: %s", self._job, e)
+            return Pushed([], None)
+
+    def _fetch(self, ranks: int) -> Pushed:
+        if self._loop is None:
+            with connected(self._connection) as worker:
+                heads, norm = read_heads(worker, ranks, name=self._job)
+        else:
+            heads, norm = self._loop.member.ask(lambda session: self._heads(session, ranks))
+        # With an optimizer in the workers, a line with its own fields precedes the notes.
+        fields = json.loads(heads[0].rpartition("\n")[0] or "{}")
+        notes = [notes_in(head.rpartition("\n")[2].encode()) or {} for head in heads]
+        return Pushed(notes, fields.get("grad_norm", norm))
+
+    def _heads(self, session: Session, ranks: int) -> tuple[list[str], Optional[float]]:
+        if not self._due.ended:
+            with contextlib.suppress(Done):
+                return read_heads(session._worker, ranks, step=self._due.step * session.phases)
+        return read_heads(session._worker, ranks, name=self._job)
+
+
+class SmallStates:
+    """Turns the states of callbacks into text. It leaves out those that have once been large, or no plain data."""
+
+    def __init__(self) -> None:
+        self._left_out: set[str] = set()
+        self._last: dict[str, tuple[object, str]] = {}
+
+    def texts(self, states: Mapping[str, Callable[[], Any]], versions: Mapping[str, object] = {}) -> dict[str, str]:
+        """Returns the texts by name. A state in `versions` is encoded again only when its version has changed."""
+        texts = {}
+        for name in states.keys() - self._left_out:
+            version, text = self._last.get(name, (None, ""))
+            try:
+                texts[name] = text if text and name in versions and version == versions[name] else _text(states[name])
+            except Invalid:
+                self._left_out.add(name)
+            except AttributeError:  # The callback makes its state in a later hook.
+                continue
+        while sum(map(len, texts.values())) > MOST_BYTES:
+            largest = max(sorted(texts), key=lambda name: len(texts[name]))
+            self._left_out.add(largest)
+            del texts[largest]
+        self._last = {name: (versions.get(name), text) for name, text in texts.items()}
+        return dict(sorted(texts.items()))
+
+
+def _text(state: Callable[[], Any]) -> str:
+    return to_text(state(), "a callback")
+
+
+@contextlib.contextmanager
+def before_first_batch(job: str, what: str) -> Iterator[None]:
+    """Turns an error of the script's code into a warning, since that code may rely on a batch having been trained.
+
+    Such a script could otherwise never resume. Any other fault recurs after the next steps.
+    """
+    try:
+        yield
+    except (ArithmeticError, AttributeError, LookupError, NameError, RuntimeError, TypeError, ValueError) as e:
+        if isinstance(e, TributaryError):
+            raise
+        log.warning(
+            "job %r: this process cannot repeat %s before it has trained a batch (%r): "
+            "give the variables of callbacks and subclasses a first value in __init__",
+            job,
+            what,
+            e,
+        )

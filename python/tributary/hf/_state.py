@@ -1,0 +1,130 @@
+"""The state of a Trainer that its job keeps, and the file with its history of logs."""
+
+import collections
+import functools
+import logging
+import os
+from typing import Any, Optional
+
+from transformers.trainer import TRAINER_STATE_NAME
+from transformers.trainer_callback import ExportableState
+
+from .._frameworks.best_place import BestPlace
+from .._frameworks.job_state import SmallStates
+from .._frameworks.records import Records
+from .._launch.leading import hidden_file
+from .._loop.objects import from_text
+from ._totals import Totals
+
+log = logging.getLogger("tributary")
+
+
+def stateful_callbacks(trainer: Any) -> dict[str, Any]:
+    """Returns the callbacks that export a state, by their class and their number within it."""
+    count = collections.Counter[str]()
+    found = {}
+    for callback in trainer.callback_handler.callbacks:
+        if isinstance(callback, ExportableState):
+            name = type(callback).__name__
+            count[name] += 1
+            found[f"{name} {count[name]}"] = callback
+    return found
+
+
+def _attributes(callback: Any) -> dict:
+    return callback.state().get("attributes", {})
+
+
+class KeptState:
+    """Saves and loads the best score, the callbacks' attributes, the totals and the history of a Trainer."""
+
+    def __init__(self, trainer: Any, totals: Totals, submission: str) -> None:
+        self._trainer = trainer
+        self._totals = totals
+        self._small = SmallStates()
+        self._history = Records(hidden_file(trainer.args.output_dir or ".", f"{trainer.job}.history"), submission)
+        self._best: Optional[BestPlace] = None
+        self._wrote_best = False  # whether this process has written it since the last `load`
+
+    def save(self) -> dict:
+        """Returns the state as JSON."""
+        trainer = self._trainer
+        state = trainer.state
+        callbacks = {name: functools.partial(_attributes, c) for name, c in stateful_callbacks(trainer).items()}
+        return {
+            "best_metric": None if state.best_metric is None else float(state.best_metric),
+            "best_step": state.best_global_step,
+            "best_checkpoint": state.best_model_checkpoint,
+            "best_place": self._best,
+            "callbacks": self._small.texts(callbacks),
+            "totals": self._totals.save(),
+            "logged_at": trainer._globalstep_last_logged,
+            "logs": len(state.log_history),
+            "last": state.max_steps,
+        }
+
+    def load(self, saved: dict) -> list[Any]:
+        """Continues from a result of `save`, and returns the callbacks whose state that has."""
+        trainer = self._trainer
+        trainer.state.best_metric = saved["best_metric"]
+        trainer.state.best_global_step = saved["best_step"]
+        trainer.state.best_model_checkpoint = saved["best_checkpoint"]
+        self._best = saved["best_place"] and BestPlace(*saved["best_place"])
+        self._wrote_best = False
+        trainer._globalstep_last_logged = saved["logged_at"]
+        self._totals.load(saved["totals"])
+        callbacks = {name: c for name, c in stateful_callbacks(trainer).items() if name in saved["callbacks"]}
+        for name, callback in callbacks.items():
+            vars(callback).update(from_text(saved["callbacks"][name], trainer.args.device))
+        return list(callbacks.values())
+
+    def save_history(self) -> None:
+        """Appends the new logs to the file."""
+        if self._trainer.is_world_process_zero():
+            self._history.save(self._trainer.state.global_step, self._trainer.state.log_history)
+
+    def load_history(self, step: int, count: int) -> None:
+        """Takes the `count` logs before the end of a step from the file, and cuts off the later ones."""
+        state = self._trainer.state
+        own = [entry for entry in state.log_history if entry.get("step", 0) < step]
+        if not self._trainer.is_world_process_zero():
+            state.log_history = own
+            return
+        logs = [entry for entry in self._history.read()[:count] if entry.get("step", 0) < step]
+        if len(logs) < count:
+            steps = {entry.get("step") for entry in logs}
+            logs = sorted(logs + [x for x in own if x.get("step") not in steps], key=lambda x: x.get("step", 0))
+            log.warning(
+                "job %r: %s lacks earlier leaders' logs, so log_history may be incomplete before step %d: "
+                "keep that folder on a file system that all machines share",
+                self._trainer.job,
+                self._history.path,
+                step,
+            )
+        self.begin_history(step, logs)
+
+    def begin_history(self, step: int, logs: list[dict]) -> None:
+        """Replaces the history."""
+        self._trainer.state.log_history = logs
+        if self._trainer.is_world_process_zero():
+            self._history.take_over(step, logs)
+
+    def note_checkpoint(self) -> None:
+        """Is called at the end of each step, in which this process may have written the best checkpoint."""
+        state = self._trainer.state
+        if state.best_model_checkpoint and state.best_global_step == state.global_step:
+            self._best = BestPlace.here(state.global_step, state.best_model_checkpoint)
+            self._wrote_best = True
+
+    def find_best(self) -> None:
+        """Makes `best_model_checkpoint` a folder of this machine, or warns and makes it None."""
+        trainer = self._trainer
+        named = trainer.state.best_model_checkpoint
+        if named is None or self._wrote_best:
+            return
+        best = self._best or BestPlace(trainer.state.best_global_step or 0, "an earlier leader's machine", named)
+        folders = named, best.path, os.path.join(trainer.args.output_dir or "", os.path.basename(named))
+        found = next((f for f in folders if os.path.isfile(os.path.join(f, TRAINER_STATE_NAME))), None)
+        trainer.state.best_model_checkpoint = found
+        if found is None:
+            best.warn_of_absence(trainer.job, "the model keeps the last weights")
