@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/role"
@@ -29,7 +30,7 @@ type destinations struct {
 
 // landing is the memory that receives one version of the parameters.
 type landing struct {
-	data  []float32
+	data  packed.Vector
 	shows []bool // per chunk: whether it maps a server's read-only memory; only the session uses it
 
 	// Guarded by mu of destinations.
@@ -56,11 +57,11 @@ func (s *Session) Destination(h *wire.Header, n int) (dst []byte, done func()) {
 func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	x, values := d.reserveLocked(h, wire.F32, n)
+	x, place := d.reserveLocked(h, wire.F32, n)
 	if x == nil {
 		return nil, nil
 	}
-	return wire.Bytes32(values), func() { d.done(x, int(h.Chunk)) }
+	return place, func() { d.done(x, int(h.Chunk)) }
 }
 
 // decode writes bfloat16 parameters to their version's memory, if that is free for them, and returns the message to
@@ -70,12 +71,12 @@ func (d *destinations) decode(m *wire.Message) *wire.Message {
 		return m
 	}
 	d.mu.Lock()
-	x, values := d.reserveLocked(&m.Header, wire.BF16, len(m.Tail))
+	x, _ := d.reserveLocked(&m.Header, wire.BF16, len(m.Tail))
 	d.mu.Unlock()
 	if x == nil {
 		return m
 	}
-	wire.BF16.Decode(values, m.Tail, len(values), 0)
+	writeChunk(x.data, d.layout.Chunk(int(m.Chunk)), wire.BF16, m.Tail)
 	d.mu.Lock()
 	x.decoded[int(m.Chunk)] = unsafe.SliceData(m.Tail)
 	d.mu.Unlock()
@@ -89,7 +90,7 @@ func (d *destinations) decode(m *wire.Message) *wire.Message {
 
 // reserveLocked gives the caller the chunk of a landing for a message with n bytes of parameters in encoding e. It
 // returns nil for any other message, and if the chunk is not free. Otherwise the caller must call done.
-func (d *destinations) reserveLocked(h *wire.Header, e wire.Encoding, n int) (*landing, []float32) {
+func (d *destinations) reserveLocked(h *wire.Header, e wire.Encoding, n int) (*landing, []byte) {
 	if !h.Kind.HasParams() || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != e ||
 		h.Job != d.job || h.OtherSubmission(d.submission) || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
 		return nil, nil
@@ -101,10 +102,26 @@ func (d *destinations) reserveLocked(h *wire.Header, e wire.Encoding, n int) (*l
 	if x.timeline != h.Timeline || x.version != version || x.chunks[h.Chunk] != missing || n != e.Bytes(r.Len(), nil) {
 		return nil, nil
 	}
+	place, _ := x.data.Place(r)
+	if len(place) < n { // The session has to round some of the values for a packed version.
+		return nil, nil
+	}
 	x.chunks[h.Chunk] = receiving
 	x.reading++
 	d.reading++
-	return x, x.data[r.Lo:r.Hi]
+	return x, place
+}
+
+// writeChunk copies the parameters r from a payload in encoding e to x.
+func writeChunk(x packed.Vector, r layout.Range, e wire.Encoding, payload []byte) {
+	switch place, _ := x.Place(r); {
+	case !x.IsPacked():
+		e.Decode(x.Float32s()[r.Lo:r.Hi], payload, r.Len(), 0)
+	case e == wire.F32:
+		x.Write(r.Lo, wire.ViewFloat32s(payload))
+	default: // Only narrow chunks travel as bfloat16.
+		copy(place, payload)
+	}
 }
 
 // done records that the message received into a chunk of x was released. If the session did not accept the chunk,
@@ -123,15 +140,16 @@ func (d *destinations) done(x *landing, chunk int) {
 	}
 }
 
-// open prepares landing i to receive the given version and returns it. If a connection is still writing an obsolete
-// version to the landing, open replaces the landing with another one.
-func (d *destinations) open(i int, timeline, version uint64, alloc func() []float32) *landing {
+// open prepares landing i to receive the given version in format f, and returns it. If the landing has another format,
+// or a connection is still writing an obsolete version to it, open replaces it with another one.
+func (d *destinations) open(i int, timeline, version uint64, f *packed.Format, alloc func() packed.Vector) *landing {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	x := d.landings[i]
-	if x.reading > 0 {
+	fits := func(x *landing) bool { return x.reading == 0 && x.data.Format() == f }
+	if !fits(x) {
 		d.left = append(d.left, x)
-		if free := slices.IndexFunc(d.left, func(x *landing) bool { return x.reading == 0 }); free >= 0 {
+		if free := slices.IndexFunc(d.left, fits); free >= 0 {
 			x = d.left[free]
 			d.left = slices.Delete(d.left, free, free+1)
 		} else {
@@ -156,7 +174,7 @@ func (d *destinations) pin(x *landing, n int) {
 	x.reading += n
 }
 
-func newLanding(data []float32, chunks int) *landing {
+func newLanding(data packed.Vector, chunks int) *landing {
 	return &landing{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks), decoded: map[int]*byte{}}
 }
 
@@ -165,7 +183,8 @@ func newLanding(data []float32, chunks int) *landing {
 func (d *destinations) accept(x *landing, chunk int, payload []byte) (here, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	source := cmp.Or(x.decoded[chunk], (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo])))
+	place, _ := x.data.Place(d.layout.Chunk(chunk))
+	source := cmp.Or(x.decoded[chunk], unsafe.SliceData(place))
 	here = len(payload) > 0 && unsafe.SliceData(payload) == source
 	if x.chunks[chunk] == receiving && !here {
 		return false, false

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 )
 
 // paramsOf is the header of a chunk of parameters.
@@ -62,19 +63,19 @@ func TestReceiveInPlace(t *testing.T) {
 func TestReceivedTooLate(t *testing.T) {
 	d := destinations{job: testJob, layout: newScript(t, nil).plan.Layout, async: true}
 	made := 0
-	alloc := func() []float32 { made++; return make([]float32, d.layout.P) }
+	alloc := func() packed.Vector { made++; return packed.Plain(make([]float32, d.layout.P)) }
 	d.landings = []*landing{newLanding(alloc(), d.layout.Chunks())}
-	first := d.open(0, 1, 7, alloc)
+	first := d.open(0, 1, 7, nil, alloc)
 	h := wire.Header{Kind: wire.Params, Job: testJob, Timeline: 1, Seq: 7}
 	_, done := d.find(&h, 16)
-	second := d.open(0, 2, 7, alloc)
+	second := d.open(0, 2, 7, nil, alloc)
 	if second == first || made != 2 {
 		t.Error("a connection that reads for the last timeline writes into the next one's parameters")
 	}
 	done()
 	h.Timeline = 2
 	_, done = d.find(&h, 16)
-	if x := d.open(0, 3, 7, alloc); x != first || made != 2 {
+	if x := d.open(0, 3, 7, nil, alloc); x != first || made != 2 {
 		t.Errorf("memory that is free again is not used: %d were made", made)
 	}
 	closed := false

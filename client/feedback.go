@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/internal/vec"
 	"tributary/layout"
 	"tributary/protocol"
@@ -72,7 +73,7 @@ func (enc *encoder) encodeWithFeedback(c *contribution) {
 	}
 	f.next = c.Step + 1
 	if !c.Null {
-		c.tensors[0] = f.e // until it has been encoded
+		c.tensors[0] = packed.Plain(f.e) // until it has been encoded
 		restore := enc.holdBack(c, f.e)
 		var back []float32
 		for ci := range enc.plan.Layout.Chunks() {
@@ -88,7 +89,7 @@ func (enc *encoder) encodeWithFeedback(c *contribution) {
 	}
 	if protocol.SendsResidual(c.Step, enc.plan.Steps, enc.plan.CutEvery) {
 		c.roles = append(slices.Clip(c.roles), role.Residual)
-		c.tensors = append(slices.Clip(c.tensors), slices.Clone(f.e))
+		c.tensors = append(slices.Clip(c.tensors), packed.Plain(slices.Clone(f.e)))
 	}
 }
 

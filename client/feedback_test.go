@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/internal/rng"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -45,7 +46,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 				g[i] = float32(k.Normal(uint64(i)))
 				sum[i] += float64(g[i])
 			}
-			c := &contribution{Contribution: Contribution{Step: step, Grad: g}, roles: []optim.Role{optim.Grad}, tensors: [][]float32{g}, state: make([]chunkState, l.Chunks())}
+			c := &contribution{Contribution: Contribution{Step: step, Grad: g}, roles: []optim.Role{optim.Grad}, tensors: []packed.Vector{packed.Plain(g)}, state: make([]chunkState, l.Chunks())}
 			s.encoder.encodeWithFeedback(c)
 			if wants := (step+1)%10 == 0; len(c.roles) == 2 != wants {
 				t.Fatalf("%v, step %d: roles %v", e, step, c.roles)
@@ -79,7 +80,7 @@ func TestFeedbackAfterALoss(t *testing.T) {
 	s := feeder(t, wire.TopK, 100, 10)
 	s.plan.Window = 2
 	push := func(step uint64) uint64 {
-		c := &contribution{Contribution: Contribution{Step: step, Grad: make([]float32, s.plan.Layout.P)}, roles: []optim.Role{optim.Grad}, tensors: make([][]float32, 1), state: make([]chunkState, s.plan.Layout.Chunks())}
+		c := &contribution{Contribution: Contribution{Step: step, Grad: make([]float32, s.plan.Layout.P)}, roles: []optim.Role{optim.Grad}, tensors: make([]packed.Vector, 1), state: make([]chunkState, s.plan.Layout.Chunks())}
 		s.encoder.encodeWithFeedback(c)
 		return c.resets
 	}

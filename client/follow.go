@@ -67,7 +67,7 @@ const maxMoves = 200
 func (f *fetcher) follow(m *wire.Message) bool {
 	x := f.follows
 	switch since := x.shadow.Since(m.Step); {
-	case f.params == nil && x.had != nil && x.had.Timeline == m.Timeline && x.had.Step*f.pipe.Phases == since:
+	case f.params.Len() == 0 && x.had != nil && x.had.Timeline == m.Timeline && x.had.Step*f.pipe.Phases == since:
 		f.left = 0
 		return false
 	case since > x.since || f.left == len(f.got):

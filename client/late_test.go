@@ -76,7 +76,7 @@ func TestBuffersOfDoubt(t *testing.T) {
 	made, dropped := 0, 0
 	b := buffers{alloc: func(int) Buffer { made++; return Buffer{make([]float32, 1), -1} }, drop: func(Buffer) { dropped++ }}
 	push := func(step uint64) *float32 {
-		x := b.find(nil, held, 0, optim.Grad, 0)
+		x := b.find(nil, nil, held, 0, optim.Grad, 0)
 		b.push(&Contribution{Rank: 0, Step: step, Grad: x.Data})
 		return &x.Data[0]
 	}

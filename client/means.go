@@ -7,13 +7,14 @@ import (
 	"tributary/comm/wire"
 	"tributary/internal/vec"
 	"tributary/job/plan"
+	"tributary/layout"
 	"tributary/optim"
 )
 
 // meanSpan is the number of values that are averaged, screened and encoded while they are in the processor's cache.
 const meanSpan = 4 * optim.SpanLen
 
-// meanSpans holds the memory for means that are yet to be rounded.
+// meanSpans holds the memory for means that are yet to be rounded, and for packed values that are widened.
 var meanSpans = sync.Pool{New: func() any { return new([meanSpan]float32) }}
 
 // encoding returns the encoding of a mean of chunk ci in this scope, which has several ranks.
@@ -32,8 +33,16 @@ func (t *chunkTask) average(i int) {
 	bytes := slices.Grow(payload.bytes, values.Bytes(l.Chunk(t.chunk).Len(), nil))
 	scratch := meanSpans.Get().(*[meanSpan]float32)
 	defer meanSpans.Put(scratch)
-	sum, mean := t.members.newSum(p, in, i), screened{finite: true}
+	sum, mean := t.members.newSum(p, in), screened{finite: true}
 	members := slices.Repeat([]screened{mean}, len(t.members))
+	spans, widened := make([][]float32, len(t.members)), make([][]float32, len(t.members))
+	for j, c := range t.members {
+		if c.tensors[i].IsPacked() {
+			span := meanSpans.Get().(*[meanSpan]float32)
+			defer meanSpans.Put(span)
+			widened[j] = span[:]
+		}
+	}
 	for _, block := range l.Blocks(nil, t.chunk) {
 		for lo := block.Lo; lo < block.Hi; lo += meanSpan {
 			at, out := len(bytes), scratch[:min(meanSpan, block.Hi-lo)]
@@ -41,14 +50,18 @@ func (t *chunkTask) average(i int) {
 				bytes = bytes[:at+4*len(out)]
 				out = wire.ViewFloat32s(bytes[at:])
 			}
-			sum.take(&l.Tensors[block.Tensor], lo, out)
+			for j, c := range t.members {
+				spans[j] = c.tensors[i].Values(widened[j], layout.Range{Lo: lo, Hi: lo + len(out)})
+				sum.set(c.Rank, spans[j])
+			}
+			sum.take(&l.Tensors[block.Tensor], out)
 			if in == wholeBundle && values == wire.F32 && p.Native.RoundsMean(block.Range) {
 				vec.RoundToHalf(out)
 			}
 			bytes = values.Append(bytes[:at], out, nil) // Values that are in place are not copied.
 			mean.add(bytes[at:], values)
-			for j, c := range t.members {
-				members[j].add(wire.Bytes32(c.tensors[i][lo:lo+len(out)]), wire.F32)
+			for j, span := range spans {
+				members[j].add(wire.Bytes32(span), wire.F32)
 			}
 		}
 	}

@@ -10,12 +10,12 @@ import (
 )
 
 // Under the encoding native, the chunks that hold only bfloat16 parameters travel as bfloat16. The memory that a worker
-// shares with its application stays float32.
+// shares with its application stays float32, unless it is packed (packing.go).
 
 // narrows reports whether the single contribution c tries to send chunk ci to shard k as bfloat16. A shard on this
-// machine reads float32 values in place.
+// machine reads the values in place, in the type that they have.
 func (p *pushes) narrows(c *contribution, k, ci int) bool {
-	return p.plan.PushesNarrow(ci) && !c.Null && c.Runs == nil && c.claims.chunks == nil && !p.isNear(k)
+	return p.plan.PushesNarrow(ci) && !c.Null && c.Runs == nil && c.claims.chunks == nil && (c.Packed.IsPacked() || !p.isNear(k))
 }
 
 // narrowPayload returns the payload for c's i-th role in the push with header h, and completes the header. The values
@@ -66,6 +66,7 @@ func (p *pulls) stopRounding() {
 		return
 	}
 	p.unrounded = true
+	p.stopPacking()
 	for i := range p.vers {
 		if v := &p.vers[i]; !v.isLent() {
 			v.used = false

@@ -191,15 +191,9 @@ func (s *Seat) Flush(ctx context.Context) (err error) {
 }
 
 // Buffer is [Worker.Buffer]. No other seat ever gets the same memory.
-func (s *Seat) Buffer(rank int, role optim.Role) (b Buffer) {
-	err := s.w.call(context.Background(), func() {
-		b = s.w.ses.pushes.buffers.find(s.state, held, rank, role, 0).Buffer
-		s.mapped[b.FD] = true
-	})
-	if err != nil { // the worker has left
-		return Buffer{make([]float32, s.w.Plan().Layout.P), -1}
-	}
-	return b
+func (s *Seat) Buffer(rank int, role optim.Role) Buffer {
+	x := s.BufferIn(nil, rank, role)
+	return Buffer{x.Float32s(), x.FD}
 }
 
 // FreeBuffers is [Worker.FreeBuffers] for the buffers of this seat and of those that have left.

@@ -138,7 +138,7 @@ func (enc *encoder) drawMasks(c *contribution) error {
 	if enc.secure == nil || c.Null {
 		return nil
 	}
-	if err := enc.plan.CheckSummand(c.tensors[0], c.Examples); err != nil {
+	if err := enc.plan.CheckSummand(c.tensors[0].Float32s(), c.Examples); err != nil {
 		return err
 	}
 	factor, err := aggregate.Factor(enc.plan.SecureSum.Rule, aggregate.Meta{Examples: c.Examples})
@@ -164,7 +164,7 @@ func (enc *encoder) maskedPayload(c *contribution, ci int) []byte {
 	clear(words)
 	for _, b := range l.Blocks(nil, ci) {
 		if protocol.IsSummed(&l.Tensors[b.Tensor]) {
-			vec.AddRounded(words[b.Lo-chunk.Lo:b.Hi-chunk.Lo], c.tensors, b.Lo, []float64{c.masked.factor})
+			vec.AddRounded(words[b.Lo-chunk.Lo:b.Hi-chunk.Lo], [][]float32{c.tensors[0].Float32s()}, b.Lo, []float64{c.masked.factor})
 		}
 	}
 	payload, err := c.masked.Append(enc.sparePayload(), ci, words)

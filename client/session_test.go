@@ -1399,7 +1399,7 @@ func TestEvaluate(t *testing.T) {
 		t.Error("handed out twice")
 	}
 	x.push(0, 1)
-	if w := x.s.pulls.held(1); w == nil || w.data[0] != 1 {
+	if w := x.s.pulls.held(1); w == nil || w.data.Float32s()[0] != 1 {
 		t.Error("the parameters were disturbed")
 	}
 }

@@ -128,7 +128,7 @@ func (m *machine) compute(p *process) {
 	c := gradients(p.work.Roles, rank, p.work.Step, p.work.Params)
 	values := c.Grad
 	if p.open == nil {
-		c.Version, c.Grad = p.work.Version, m.node.ses.pushes.buffers.find(p.seat, held, rank, optim.Grad, 0).Data
+		c.Version, c.Grad = p.work.Version, m.node.ses.pushes.buffers.hold(p.seat, nil, rank, optim.Grad).Data
 		p.open = &c
 		spoil(c.Grad)
 	}

@@ -6,6 +6,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/internal/vec"
 	"tributary/job/plan"
+	"tributary/optim"
 )
 
 // A task does all that reads the values of a chunk before it is pushed. The session runs it, or lets the driver run it on
@@ -30,6 +31,7 @@ const (
 	noTask      taskKind = iota
 	averaging            // the mean of a bundle, or of a part of it
 	narrowing            // bfloat16, under the encoding native
+	unpacking            // a narrow or mixed chunk of a single packed gradient
 	compressing          // the job's encoding
 	claiming             // the checksum of a claim
 	screening            // the checksum of values that are sent as they are
@@ -72,6 +74,8 @@ func (t *chunkTask) run() {
 			t.screen(i)
 			payload := narrow(t.payloads[i].bytes, c.chunkValues(t.plan, i, t.chunk))
 			t.payloads[i] = encodedChunk{bytes: payload, checksum: wire.Checksum(payload)}
+		case unpacking:
+			t.unpack()
 		case compressing:
 			t.payloads[i] = c.compress(t.plan, t.payloads[i].bytes, i, t.chunk)
 		case claiming:
@@ -88,10 +92,9 @@ func (t *chunkTask) screen(i int) {
 	t.screened = append(t.screened, screened{checksum, finite})
 }
 
-// chunkValues returns chunk ci of c's i-th role.
+// chunkValues returns chunk ci of c's i-th role. It allocates memory if the chunk has packed bfloat16 values.
 func (c *contribution) chunkValues(p *plan.Worker, i, ci int) []float32 {
-	chunk := p.Layout.Chunk(ci)
-	return c.tensors[i][chunk.Lo:chunk.Hi]
+	return c.tensors[i].Values(nil, p.Layout.Chunk(ci))
 }
 
 // chunkBytes is like chunkValues, but returns the bytes.
@@ -140,9 +143,11 @@ func (p *pushes) taskFor(c *contribution, b bundle, k, ci int) taskKind {
 		return compressing
 	case b != nil:
 		return averaging
+	case c.Packed.IsPacked() && p.plan.PushesNarrow(ci), p.isMixed(c, ci):
+		return unpacking
 	case p.narrows(c, k, ci):
 		return narrowing
-	case p.startTask != nil && !p.buffers.holds(c.Grad) && !p.isNear(k): // A connection's writer screens only buffers.
+	case p.startTask != nil && !p.buffers.holds(c.vector(optim.Grad)) && !p.isNear(k): // A connection's writer screens only buffers.
 		return screening
 	}
 	return noTask
@@ -188,6 +193,8 @@ func (p *pushes) newTask(kind taskKind, members bundle, k, ci int) *chunkTask {
 			x.writers++
 			t.writes = append(t.writes, x)
 			t.payloads = append(t.payloads, encodedChunk{bytes: place, shared: true})
+		case kind == unpacking && !p.isMixed(c, ci):
+			t.payloads = append(t.payloads, encodedChunk{})
 		case kind != claiming && kind != screening:
 			t.payloads = append(t.payloads, encodedChunk{bytes: p.encoder.sparePayload()})
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/job"
 	"tributary/layout"
 )
@@ -29,7 +30,7 @@ func TestMeanInSpans(t *testing.T) {
 		average := func() *chunkTask {
 			task := &chunkTask{kind: averaging, plan: p, payloads: make([]encodedChunk, 1)}
 			for rank, values := range [][]float32{a, b} {
-				task.members = append(task.members, &contribution{Contribution: Contribution{Rank: rank, Examples: 1}, tensors: [][]float32{values}})
+				task.members = append(task.members, &contribution{Contribution: Contribution{Rank: rank, Examples: 1}, tensors: []packed.Vector{packed.Plain(values)}})
 			}
 			task.run()
 			return task

@@ -3,7 +3,7 @@ package client
 import (
 	"runtime"
 
-	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/internal/shm"
 )
 
@@ -41,8 +41,8 @@ func (w *Worker) startTask(t *chunkTask, cores chan struct{}) {
 
 // retainMemory retains and returns the shared memory that t uses, which a rollback may drop.
 func retainMemory(t *chunkTask) (files []*shm.File) {
-	retain := func(values []float32) {
-		if f, _ := shm.Of(wire.Bytes32(values)); f != nil {
+	retain := func(values packed.Vector) {
+		if f, _ := shm.Of(values.Bytes()); f != nil {
 			f.Retain()
 			files = append(files, f)
 		}
@@ -53,7 +53,7 @@ func retainMemory(t *chunkTask) (files []*shm.File) {
 		}
 	}
 	for _, x := range t.writes {
-		retain(x.Data)
+		retain(x.vector())
 	}
 	return files
 }

@@ -98,7 +98,7 @@ func TestWindow(t *testing.T) {
 	const page, n = Page / 4, 2*Page/4 + 100 // the last page is not full
 	w := NewWindow(n)
 	defer w.Close()
-	if len(w.Data) != n || w.Holds(make([]float32, 4)) || !w.Holds(w.Data[n-1:]) {
+	if len(w.Data) != n || w.Holds(make([]float32, 4)) || w.Holds(make([]float32, 2*n)) || !w.Holds(w.Data[n-1:]) {
 		t.Fatal("the window does not know what it holds")
 	}
 	a, b := create_(t, 4*3*page, false), create_(t, 4*3*page, false)

@@ -37,7 +37,7 @@ func NewWindow(n int) *Window {
 // Holds reports whether dst is part of the window.
 func (w *Window) Holds(dst []float32) bool {
 	at := address32(dst) - address32(w.Data)
-	return len(dst) > 0 && at <= uintptr(4*len(w.Data)-4*len(dst)) // a negative one is very large
+	return len(dst) > 0 && len(dst) <= len(w.Data) && at <= uintptr(4*len(w.Data)-4*len(dst)) // a negative one is very large
 }
 
 // Show makes dst, which is part of the window, what x is, which lies in a file of

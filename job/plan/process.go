@@ -52,33 +52,13 @@ func (p *Pipeline) live() (server, worker int64) {
 	params := int64(bytesF32 * p.Layout.P)
 	versions := int64(protocol.Versions(p.Closing, s.Staleness, p.Rule.Spec()))
 	m := &p.Memory
-	ranks := int64((p.Ranks + s.Workers - 1) / max(1, s.Workers))
 	heap := p.usualStaged() + p.batchBytes() + m.Slots + m.Sums + m.Copies + m.Held + m.States + m.Added + p.streamBytes() + p.logBytes()
 	heap += p.BaseBytes / servers
 	if p.Rule.Spec().Eval != "" && p.EvalEvery > 0 && p.Closing.Who != round.Each {
 		heap += int64(protocol.EvalCopies(s.Staleness, p.EvalEvery)) * params / servers
 	}
 	server = ((versions+p.scratchVectors())*params+p.stateBytes())/servers + m.Aggregate + p.tableBytes() + protocol.HeapBytes(heap)
-	// A worker has as many versions as a server, and by rank and role a gradient for
-	// every step that may be under way.
-	roles := int64(len(p.Rule.Spec().AllRoles()))
-	if s.Encoding.Feedback() { // each rank's residual
-		roles++
-	}
-	worker = (versions+ranks*roles*p.depth())*params + p.exchangeBytes(ranks)
-	if p.Network == nil { // A rank's large state stays until its step is applied, and is the source of the next one.
-		worker += protocol.HeapBytes(ranks * (p.depth() + 1) * p.largeState)
-	}
-	if s.HasBundles() { // The mean of each whole bundle stays until it is applied.
-		worker += ranks / int64(s.Bundle) * roles * p.depth() * params
-	}
-	if s.HasSecureSum() { // The masked update stays until it is applied.
-		worker += 2 * params
-	}
-	if p.Push != wire.F32 || p.Pull != wire.F32 || p.narrow > 0 { // float32 values leave and arrive in place
-		worker += min(params, inFlight)
-	}
-	return server, worker
+	return server, p.workerBytes(p.packing())
 }
 
 // logBytes returns the most bytes that the delta logs of one server's primaries take.
@@ -92,7 +72,7 @@ func (p *Pipeline) logBytes() int64 {
 // Shared returns the bytes of a worker's memory that it shares with the servers if it runs on their host. These are the
 // parameter versions, which it maps in whole pages. The servers in turn need no copy of what the worker pushes.
 func (p *Pipeline) Shared() int64 {
-	if p.Closing.Who == round.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 {
+	if p.Closing.Who == round.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 || p.packing() != nil {
 		return 0
 	}
 	mapped := int64(p.Layout.P)
@@ -191,8 +171,10 @@ func (p *Pipeline) mappedBytes() int64 {
 		return 0
 	}
 	push, _ := p.StepBytes()
-	saved, _ := p.savedBytes()
-	return max(0, int64(p.Ranks)*p.depth()*(push+saved)/int64(p.Servers)-p.usualStaged())
+	if saved, _ := p.savedBytes(); p.packing() == nil { // The gradients are float32 in shared memory.
+		push += saved
+	}
+	return max(0, int64(p.Ranks)*p.depth()*push/int64(p.Servers)-p.usualStaged())
 }
 
 // ExplainCapacity describes what the job takes on a server that may use the given bytes of memory, and whether training
@@ -221,6 +203,7 @@ func (p *Pipeline) memory(stateOwners string) string {
 	if n := p.Shared(); n > 0 {
 		text += fmt.Sprintf(", which on a server's host shares %s of it with the server", Rounded(n))
 	}
+	text += p.explainPacking()
 	if p.Publish {
 		text += fmt.Sprintf("\nthe server's figure includes up to %s of deltas for followers", Rounded(p.logBytes()*p.replicas()))
 	}
