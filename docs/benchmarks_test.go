@@ -83,7 +83,7 @@ func (m *measurements) system() string {
 // withCopyToGPU returns a speed relative to DDP after each step has also copied the parameters to the GPU. The times are
 // calculated in the section "Models in bfloat16" of benchmarks.md.
 func withCopyToGPU(speed float64) float64 {
-	const ddpSeconds, copySeconds = 1.1, 0.16
+	const ddpSeconds, copySeconds = 1.1, 0.08
 	return ddpSeconds / (ddpSeconds/speed + copySeconds)
 }
 

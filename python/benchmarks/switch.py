@@ -111,13 +111,21 @@ class Switch(Testbed):
         counters = Path(f"/proc/{self.holders[machine]}/net/dev").read_text().split(" eth0:")[1].split()
         return int(counters[8]), int(counters[0])
 
-    def _read_all(self, machine: int, name: str) -> list[str]:
-        """Returns the named file in /proc of each process of a machine."""
-        network, texts = network_of(self.holders[machine]), []
+    def processes(self, machine: int) -> list[Path]:
+        """Returns the folders in /proc of a machine's processes."""
+        network, found = network_of(self.holders[machine]), []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):  # The process has ended.
                 if network_of(process.name) == network:
-                    texts.append((process / name).read_text())
+                    found.append(process)
+        return found
+
+    def _read_all(self, machine: int, name: str) -> list[str]:
+        """Returns the named file in /proc of each process of a machine."""
+        texts = []
+        for process in self.processes(machine):
+            with contextlib.suppress(OSError):
+                texts.append((process / name).read_text())
         return texts
 
     def cpu_seconds(self, machine: int, scripts: bool = False) -> float:

@@ -23,6 +23,7 @@ import tributary
 from cluster import Cluster, long
 from gpus import GPUs
 from tributary._federated.client_calls import SecretSeed
+from unpacked import unpacked
 
 TOLERANCE = 1e-3  # Training moves the weights by about 0.1.
 HALF_TOLERANCE = 2e-2
@@ -68,6 +69,23 @@ class Device(unittest.TestCase):
                 gap = float((torch.tensor(got) - want).abs().max())
                 print(f"{name.replace('_', ' ')}: {gap:.1e} from the CPU", flush=True)
                 self.assertLess(gap, HALF_TOLERANCE if "half" in name else TOLERANCE)
+
+    def test_packing_halves_the_copies_and_changes_no_bit(self):
+        def run(device):
+            model = torch.nn.ParameterList([cases.X[:7, :7].bfloat16(), cases.X[7].clone(), cases.X.bfloat16()]).to(device)
+            with contextlib.closing(cases.wrap(model, overlap=True, settings={**cases.NATIVE, "bundle": 2})) as opt:
+                shared = opt._loop.member.work_values(), opt.session._gradient(0)
+                while not opt.ended:
+                    opt.zero_grad()
+                    sum((p - opt.unit[0]).square().float().sum() for p in model).backward()  # These gradients repeat on any device.
+                    opt.step()
+                return cases.values(model), [x.itemsize for views in shared for x in views.values()]
+
+        with self.device() as device:
+            with unpacked():
+                want, sizes = run(device)
+            self.assertEqual(sizes, [4] * 6)
+            self.assertEqual(run(device), (want, [2, 4, 2] * 2))
 
     @long_as_module
     @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "NOT RUN: processes= needs cloudpickle")
@@ -137,6 +155,31 @@ def report_speed(device, steps=30):
     print(f"a step of AdamW with {size:.1f} M parameters: {job:.1f} ms in a job, {plain:.1f} ms in plain torch (medians of {steps})", flush=True)
 
 
+def seconds_of_copies(model, repeats):
+    """Returns the median times in which a job copies the parameters to the model's device, and the gradients from it."""
+    def seconds(copy):
+        began = time.perf_counter()
+        copy()
+        model[-1][-1].item()  # This waits for the device.
+        return time.perf_counter() - began
+
+    with contextlib.closing(cases.wrap(model, ranks=1, settings={"encoding": "native"})) as opt:
+        sum(p.sum() for p in model).backward()
+        tensors = opt._loop.tensors
+        copies = lambda: tensors.install(opt._loop.member.work_values), lambda: tensors.write_gradients(0, 0)
+        return [statistics.median(seconds(copy) for _ in range(repeats)) for copy in copies]
+
+
+def report_copies(device, million=32, repeats=9):
+    model = torch.nn.ParameterList(torch.ones(million * 10**6 // 4, dtype=torch.bfloat16) for _ in range(4)).to(device)
+    print(f"a step's copies of {million} M bfloat16 parameters (medians of {repeats}):")
+    for name, memory in ("packed", contextlib.nullcontext()), ("float32", unpacked()):
+        with own_cluster(), memory:
+            there, back = seconds_of_copies(model, repeats)
+        billion = (there + back) * 1000 / million
+        print(f"  {name} shared memory: {there:.4f} s to the device, {back:.4f} s from it; {billion:.2f} s per billion parameters", flush=True)
+
+
 def main(device):
     try:
         torch.ones(1).to(device).item()
@@ -146,6 +189,7 @@ def main(device):
     name = f"{torch.cuda.get_device_name(device)}, CUDA {torch.version.cuda}" if device.startswith("cuda") else platform.machine()
     print(f"tributary {tributary.__version__}, torch {torch.__version__}, Python {platform.python_version()}, {device} ({name})", flush=True)
     report_speed(device)
+    report_copies(device)
     Device.real = device
     unittest.main(argv=sys.argv[:1])
 

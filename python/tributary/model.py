@@ -7,6 +7,7 @@ import numpy as np
 import torch
 
 from ._base.arguments import clip_section, plain, without_ignored
+from ._base.deferred import Deferred
 from ._tables.tables import job_modules, without_warnings
 
 Named = dict[str, torch.Tensor]
@@ -87,6 +88,11 @@ def is_narrow(p: torch.Tensor) -> bool:
 def first_value(t: torch.Tensor) -> np.ndarray:
     """The tensor as a numpy array of float32."""
     return real(t.detach()).to("cpu", torch.float32).numpy()
+
+
+def deferred_value(t: torch.Tensor, clone: bool = False) -> Deferred:
+    """Is like `first_value`, but copies the tensor only if its values are read."""
+    return Deferred(real(t).shape, lambda: first_value(t.clone() if clone else t))
 
 
 def set_value(t: torch.Tensor, x: torch.Tensor) -> None:

@@ -6,9 +6,10 @@ from typing import Any, Sequence
 import numpy as np
 import torch
 
+from ._base.deferred import Deferred
 from ._loop.sharded import wholes
 from .errors import TributaryError
-from .model import is_sharded, real
+from .model import deferred_value, is_sharded, real
 
 # What torch calls the slots of a rule that it has, too.
 TORCH = {"m": "exp_avg", "v": "exp_avg_sq", "vm": "max_exp_avg_sq", "u": "momentum_buffer"}
@@ -80,18 +81,18 @@ class Given:
         other.of = {name: wholes(site, entry) for name, entry in self.of.items()}
         return other
 
-    def slots(self, shapes: dict[str, tuple]) -> dict[str, list[np.ndarray]]:
+    def slots(self, shapes: dict[str, tuple]) -> dict[str, list[Deferred]]:
         """The first values of each slot, for all tensors of the job. Tensors that have no
         state, such as buffers, have zeros."""
         own = {torchs: slot for slot, torchs in TORCH.items()}
         keys = sorted({k for e in self.of.values() for k, x in e.items() if k != "step" and x is not None})
         return {own.get(k, k): [self._values(k, n, shape) for n, shape in shapes.items()] for k in keys}
 
-    def _values(self, key: str, name: str, shape: tuple) -> np.ndarray:
+    def _values(self, key: str, name: str, shape: tuple) -> Deferred:
         x = self.of.get(name, {}).get(key)
         if x is None:
-            return np.zeros(shape, np.float32)
-        value = real(torch.as_tensor(x).detach()).to("cpu", torch.float32).numpy()
+            return Deferred(shape, lambda: np.zeros(shape, np.float32))
+        value = deferred_value(torch.as_tensor(x))
         if value.shape != tuple(shape):
             raise ValueError(f"state= has {key} of shape {value.shape} for {name}, and the parameter has {tuple(shape)}: it is that of another model, or of a rule that the job cannot go on with")
-        return np.ascontiguousarray(value)
+        return value

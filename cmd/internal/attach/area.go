@@ -32,7 +32,7 @@ func (a *Area) Grow(m *Memory, n int) (replaced int, err error) {
 	replaced = a.region
 	a.Close()
 	a.file = file
-	a.region, err = m.mapNew(file.FD(), len(file.Bytes))
+	a.region, err = m.mapNew(file.FD(), mapping{Len: len(file.Bytes)})
 	return replaced, err
 }
 

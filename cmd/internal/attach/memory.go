@@ -8,6 +8,8 @@ import (
 	"unsafe"
 
 	"tributary/client"
+	"tributary/comm/wire"
+	"tributary/internal/packed"
 )
 
 // Memory is the memory that this process shares with its parent, in numbered regions. Any goroutine may use region 0,
@@ -16,8 +18,8 @@ type Memory struct {
 	File *os.File // region 0, which the parent has created
 
 	conn       *Conn
-	regions    map[*float32]region // the vectors that the parent has mapped, by the address of their first value
-	lastRegion int                 // the highest region ID assigned so far
+	regions    map[*byte]region // the vectors that the parent has mapped, by the address of their first value
+	lastRegion int              // the highest region ID assigned so far
 }
 
 // mapping tells the parent to map a part of a file, whose descriptor is sent with the line. A region is a range of the
@@ -27,6 +29,8 @@ type mapping struct {
 	At     int `json:"at"`
 	From   int `json:"from"`
 	Len    int `json:"len"`
+	// Packed says that the region holds a packed vector.
+	Packed bool `json:"packed,omitempty"`
 }
 
 // region is memory that the parent has mapped.
@@ -38,9 +42,10 @@ type region struct {
 var errMemory = errors.New("attached processes are not supported on this system; Linux and macOS are")
 
 // MapParams tells the parent to map parameters that w has pulled, and returns their region.
-func (m *Memory) MapParams(w *client.Worker, params []float32) (int, error) {
-	known := m.regions[&params[0]]
-	parts, change := w.Parts(params, known.change)
+func (m *Memory) MapParams(w *client.Worker, params packed.Vector) (int, error) {
+	memory := params.Bytes()
+	known := m.regions[&memory[0]]
+	parts, change := w.Parts(wire.ViewFloat32s(memory), known.change)
 	if change == 0 {
 		return 0, errMemory
 	}
@@ -49,40 +54,42 @@ func (m *Memory) MapParams(w *client.Worker, params []float32) (int, error) {
 		m.lastRegion = max(m.lastRegion, known.id)
 	}
 	for _, p := range parts {
-		if err := m.sendMapping(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
+		if err := m.sendMapping(mapping{known.id, p.At, p.From, p.Len, params.IsPacked()}, p.FD); err != nil {
 			return 0, err
 		}
 	}
-	m.regions[&params[0]] = known
+	m.regions[&memory[0]] = known
 	return known.id, nil
 }
 
 // MapBuffer has the parent map a buffer for a gradient or another vector once, and returns its region.
-func (m *Memory) MapBuffer(b client.Buffer) (int, error) {
+func (m *Memory) MapBuffer(b client.MappedVector) (int, error) {
 	if b.FD < 0 {
 		return 0, errMemory
 	}
-	if _, ok := m.regions[&b.Data[0]]; !ok {
-		id, err := m.mapNew(b.FD, 4*len(b.Data))
+	memory := b.Bytes()
+	if _, ok := m.regions[&memory[0]]; !ok {
+		id, err := m.mapNew(b.FD, mapping{Len: len(memory), Packed: b.IsPacked()})
 		if err != nil {
 			return 0, err
 		}
-		m.regions[&b.Data[0]] = region{id: id}
+		m.regions[&memory[0]] = region{id: id}
 	}
-	return m.regions[&b.Data[0]].id, nil
+	return m.regions[&memory[0]].id, nil
 }
 
 // Forget drops a buffer that is being freed. It returns the region for the parent to unmap, if the parent has mapped it.
 func (m *Memory) Forget(b client.Buffer) (id int, mapped bool) {
-	r, mapped := m.regions[&b.Data[0]]
-	delete(m.regions, &b.Data[0])
+	r, mapped := m.regions[&Raw(b.Data)[0]]
+	delete(m.regions, &Raw(b.Data)[0])
 	return r.id, mapped
 }
 
 // mapNew has the parent map the first bytes of a file as a new region.
-func (m *Memory) mapNew(fd, bytes int) (int, error) {
+func (m *Memory) mapNew(fd int, whole mapping) (int, error) {
 	m.lastRegion++
-	return m.lastRegion, m.sendMapping(mapping{Region: m.lastRegion, Len: bytes}, fd)
+	whole.Region = m.lastRegion
+	return whole.Region, m.sendMapping(whole, fd)
 }
 
 // sendMapping sends part to the parent, and passes the file descriptor fd with it over the Unix socket.

@@ -26,6 +26,8 @@ type Description struct {
 
 	Values bool     `json:"values"` // The shared memory begins with the initial parameters for a new job.
 	Slots  []string `json:"slots"`  // the rule's state tensors whose initial values follow the parameters
+	// OnDemand says that the parent writes the initial values only when it is asked to; see [attach.Memory.OnDemand].
+	OnDemand bool `json:"on_demand"`
 	// TensorState replaces Slots if the optimizer state after the parameters is laid out tensor by tensor.
 	TensorState []stateEntry `json:"tensor_state"`
 	// InitialRows names the file with the initial rows of each embedding table.

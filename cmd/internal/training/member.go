@@ -6,6 +6,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/attach"
+	"tributary/internal/packed"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"
@@ -22,6 +23,9 @@ type member struct {
 	steps      stepper        // the worker, or the script's seat if the worker is shared
 	leave      func() error   // ends steps
 	now        client.Work    // the current work: the step, parameters and ranks that the latest pull returned
+
+	format  *packed.Format // of the parent's vectors; nil means float32
+	widened attach.Area    // holds now.Params if the worker has them packed and the parent takes float32
 }
 
 // needsJob is the [attach.Guard] of an operation on the job that the parent has joined with "open".
@@ -34,23 +38,23 @@ func (m *member) needsJob(op string) error {
 
 // mapParams tells the parent to map parameters of the current work, and returns their region.
 func (m *member) mapParams(params []float32) (int, error) {
-	return m.Conn.Memory.MapParams(m.worker, params)
+	return m.Conn.Memory.MapParams(m.worker, packed.Plain(params))
 }
 
 // share makes x readable for the parent, and returns its region. The parameters of the current work are mapped without
-// a copy. Any other vector is copied to region 0.
+// a copy; x is nil for them if they are packed. Any other vector is copied to region 0.
 func (m *member) share(x []float32) (int, error) {
 	if unsafe.SliceData(x) == unsafe.SliceData(m.now.Params) {
-		return m.mapParams(x)
+		return m.mapWork()
 	}
 	return 0, m.Conn.Memory.Write(attach.Raw(x), 0)
 }
 
 // bufferFor returns the buffer and region for a rank's gradient or other vector (role), and has the parent map it once.
 func (m *member) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
-	b := m.steps.Buffer(rank, role)
+	b := m.steps.BufferIn(nil, rank, role)
 	region, err := m.Conn.Memory.MapBuffer(b)
-	return b.Data, region, err
+	return b.Float32s(), region, err
 }
 
 // freeBuffers frees the gradient buffers that the worker no longer uses, and returns the regions for the parent to

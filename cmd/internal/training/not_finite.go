@@ -8,6 +8,8 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/attach"
 	"tributary/comm/wire"
+	"tributary/internal/packed"
+	"tributary/layout"
 )
 
 // noteNotFinite tells the launcher if request q has failed because a push of this script, or of another that shares its
@@ -21,9 +23,19 @@ func (l *loop) noteNotFinite(q any, err error) {
 
 func (l *loop) pushedNotFinite(q any, err error) bool {
 	if errors.Is(err, client.ErrHalted) { // A halt because of another worker may overtake the shard's refusal.
-		return slices.ContainsFunc(l.pushed, func(grad []float32) bool { return wire.FirstNonFinite(grad) >= 0 })
+		return slices.ContainsFunc(l.pushed, hasNonFinite)
 	}
 	report, isReport := q.(*reportRequest)
 	isMetric := isReport && (math.IsNaN(float64(report.Value)) || math.IsInf(float64(report.Value), 0)) // Such a report halts no job.
 	return errors.Is(err, wire.ErrNotFinite) && !isMetric
+}
+
+func hasNonFinite(x packed.Vector) bool {
+	scratch := make([]float32, 1<<14)
+	for lo := 0; lo < x.Len(); lo += len(scratch) {
+		if wire.FirstNonFinite(x.Values(scratch, layout.Range{Lo: lo, Hi: min(lo+len(scratch), x.Len())})) >= 0 {
+			return true
+		}
+	}
+	return false
 }

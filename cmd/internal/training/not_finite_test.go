@@ -8,6 +8,7 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/attach"
 	"tributary/comm/wire"
+	"tributary/internal/packed"
 	"tributary/job"
 )
 
@@ -27,7 +28,7 @@ func TestLauncherLearnsOfAPushThatIsNotFinite(t *testing.T) {
 		"a push that has not been used": {err: client.ErrNotMine, pushed: broken},
 	} {
 		s := unconnected(Options{Journal: newJournal(t)}).loop
-		s.record, s.rankLoad.update, s.pushed = &job.Record{Name: "j"}, 14, [][]float32{healthy, c.pushed}
+		s.record, s.rankLoad.update, s.pushed = &job.Record{Name: "j"}, 14, []packed.Vector{packed.Plain(healthy), packed.Plain(c.pushed)}
 		s.noteNotFinite(c.q, c.err)
 		if got := s.Journal.Entries(); slices.Equal(got, []attach.Entry{{Event: attach.NotFinite, Job: "j", Step: 13}}) != c.tells || !c.tells && got != nil {
 			t.Errorf("%s: got %+v", name, got)

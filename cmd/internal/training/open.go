@@ -29,6 +29,8 @@ type Opened struct {
 	Prefix int      `json:"prefix,omitempty"` // the chunk length if the parent may push partial gradients, or else 0
 	// ScriptFolder is [job.Record.Folder]. Only "describe" returns it.
 	ScriptFolder string `json:"script_folder,omitempty"`
+	// Packed says where each of Tensors lies in a packed region. It is empty if the parent gets no such region.
+	Packed []packedTensor `json:"packed,omitempty"`
 	ruleReply
 	tableReply
 }
@@ -43,6 +45,7 @@ type OpenRequest struct {
 	Loaded   loadedHypers `json:"loaded"`
 	Script   *script      `json:"script"`   // It is compared with the job's experiment.
 	Protocol int          `json:"protocol"` // the parent's version; parents older than tablesProtocol do not send it
+	Packed   bool         `json:"packed"`   // The parent can read and write packed regions.
 
 	nodes bool // The parent trains nodes, and pushes no gradients.
 }
@@ -143,7 +146,7 @@ func (s *Session) enter(ctx context.Context, q *OpenRequest, made bool) (*Opened
 	err := s.joinWorker(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: rec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
 		Logger: s.Logger, OnWait: s.membership.onWait(ctx), JobExists: true, OnWarning: s.Conn.Warn,
 		StepTimeout: s.StepTimeout, OnStall: s.Monitor.OnStall, WaitsElsewhere: s.Monitor.WaitsElsewhere,
-		JoinTimeout: s.Patience, Mapped: true})
+		JoinTimeout: s.Patience, Mapped: true, Packed: q.packs()})
 	if err != nil {
 		return nil, err
 	}
@@ -151,6 +154,9 @@ func (s *Session) enter(ctx context.Context, q *OpenRequest, made bool) (*Opened
 		return nil, err
 	}
 	if err := s.rules.serveRule(&q.ruleRequest); err != nil {
+		return nil, err
+	}
+	if err := s.loop.choosePacking(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := s.loop.followTypes(ctx, &q.Description); err != nil {
@@ -161,7 +167,7 @@ func (s *Session) enter(ctx context.Context, q *OpenRequest, made bool) (*Opened
 		s.Logger.Warn(text)
 	}
 	return &Opened{Tensors: table.Unpadded(p.Layout.Tensors), Made: made, Total: p.Steps / uint64(s.rules.rule.Phases), Count: p.Ranks, Worker: s.Name,
-		Slots: slotsOf(s.pipe.Rule.Spec()), Before: rec.Spec.Optimizer.Updates, Prefix: s.rules.prefixLen(),
+		Slots: slotsOf(s.pipe.Rule.Spec()), Before: rec.Spec.Optimizer.Updates, Prefix: s.rules.prefixLen(), Packed: s.loop.describePacking(),
 		ruleReply: s.rules.rule, tableReply: describeTables(s.pipe)}, nil
 }
 

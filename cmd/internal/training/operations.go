@@ -40,13 +40,14 @@ func (s *Session) operations() attach.Operations {
 		"revoke":   attach.Do(s.loop.revoke, joined),
 		"estimate": attach.Ask(s.estimates.beginEstimate, joined),
 		"loss":     attach.Ask(s.estimates.nextPoint, joined),
-		"derive":   attach.Ask(s.rules.beginDerivation, joined),
+		"derive":   attach.Ask(s.rules.beginDerivation, joined, s.needsFloat32),
 		"derived":  attach.Ask(s.rules.nextQuery, joined),
 		"report":   attach.Do(s.loop.report, joined),
 		"finish":   attach.Ask(s.loop.finish, admin("stopping a job"), joined),
 		"flush":    attach.Do(s.loop.flush, joined),
 
 		"converted":    attach.Do(s.loop.converted, joined),
+		"unpack":       attach.Ask(s.loop.unpack, joined),
 		"state_memory": attach.Ask(s.states.reserveState, joined),
 
 		// Reads of the joined job's state.

@@ -26,8 +26,9 @@ func (l *loop) pushPrefix(ctx context.Context, q *prefixRequest) error {
 	if l.rules.prefixLen() == 0 {
 		return nil
 	}
-	c := client.Contribution{Rank: q.Rank, Step: l.now.Step, Version: l.now.Version, Grad: l.grads[q.Rank], Examples: float64(q.Examples),
-		Rates: q.Rates, Overrides: q.Overrides, State: q.State}
+	grad := l.takeGradient(q.Rank)
+	c := client.Contribution{Rank: q.Rank, Step: l.now.Step, Version: l.now.Version, Grad: grad.Float32s(), Packed: grad,
+		Examples: float64(q.Examples), Rates: q.Rates, Overrides: q.Overrides, State: q.State}
 	if err := l.steps.PushPrefix(ctx, c, q.Ready); err != nil {
 		l.Logger.Debug("the prefix is not sent", "err", err)
 	}

@@ -25,6 +25,8 @@ func (s *Session) evalParams(ctx context.Context, _ *attach.None) (*work, error)
 
 type modelRequest struct {
 	Leave bool `json:"leave"` // leaves the job before the download, so that no chunk arrives twice
+	// InBuffer lets the model overwrite a gradient of the parent, if a pull has reported the job's end.
+	InBuffer bool `json:"in_buffer"`
 }
 
 // finalModel returns the final parameters of the joined job. The job must have ended.
@@ -38,17 +40,31 @@ func (s *Session) finalModel(ctx context.Context, q *modelRequest) (*work, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.DownloadTime(s.pipe.Layout.P))
 	defer cancel()
-	end, err := s.steps.Fetch(ctx, s.pipe)
+	r, err := s.fetchModel(ctx, q.InBuffer && s.loop.hasEnded)
 	if errors.Is(err, client.ErrRunning) {
 		return nil, fmt.Errorf("job %q had ended and was resumed before this process read its model, so %w: start the script again to rejoin it", s.pipe.Job, client.ErrRunning)
 	} else if err != nil {
 		return nil, err
 	}
-	r, err := s.valuesReply(end.Step, end.Step, end.Params)
-	if err == nil {
-		r.Leads = leads
+	r.Leads = leads
+	return r, nil
+}
+
+// fetchModel downloads the job's model to a gradient buffer, or else to region 0.
+func (s *Session) fetchModel(ctx context.Context, inBuffer bool) (*work, error) {
+	if !inBuffer {
+		end, err := s.steps.Fetch(ctx, s.pipe)
+		if err != nil {
+			return nil, err
+		}
+		return s.valuesReply(end.Step, end.Step, end.Params)
 	}
-	return r, err
+	x, step, err := s.steps.FetchToBuffer(ctx, s.pipe, s.format)
+	if err != nil {
+		return nil, err
+	}
+	region, err := s.Conn.Memory.MapBuffer(x)
+	return &work{Step: step, Version: step, Params: region}, err
 }
 
 type slotRequest struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tributary/client"
+	"tributary/internal/packed"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"
@@ -17,7 +18,7 @@ import (
 type stepper interface {
 	Pull(context.Context) (client.Work, error)
 	First(context.Context) bool
-	Buffer(rank int, role optim.Role) client.Buffer
+	BufferIn(f *packed.Format, rank int, role optim.Role) client.MappedVector
 	FreeBuffers(forget func(client.Buffer))
 	Push(context.Context, client.Contribution) error
 	PushPrefix(ctx context.Context, c client.Contribution, n int) error
@@ -33,6 +34,7 @@ type stepper interface {
 	Reference(context.Context, *client.Work) ([]float32, error)
 	Slot(ctx context.Context, work *client.Work, i int) ([]float32, error)
 	Fetch(context.Context, *plan.Pipeline) (*client.Snapshot, error)
+	FetchToBuffer(context.Context, *plan.Pipeline, *packed.Format) (client.MappedVector, uint64, error)
 }
 
 // hostedScript is the state of a script that a [Host] serves.

@@ -7,6 +7,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/attach"
+	"tributary/internal/packed"
 	"tributary/optim"
 )
 
@@ -20,13 +21,16 @@ type loop struct {
 	estimates  *estimateState
 
 	rankLoad load
-	grads    map[int][]float32 // the gradient buffers of the current work, by rank
-	pushed   [][]float32       // those of them that the parent has pushed
+	grads    map[int]gradientBuffer // the gradient buffers of the current work, by rank
+	pushed   []packed.Vector        // those of them that the parent has pushed
+	hasEnded bool                   // The latest pull has reported that the job has finished or stopped.
 }
 
 // close drops all that refers to the worker's memory, which the worker frees when it leaves.
 func (l *loop) close() {
 	l.pushed = nil
+	l.hasEnded = false
+	l.dropWidened()
 	l.estimates.dropEstimate()
 	l.rules.dropDerivation()
 }
@@ -36,6 +40,7 @@ func (l *loop) pull(ctx context.Context, _ *attach.None) (_ *work, err error) {
 	l.estimates.dropEstimate()
 	l.rules.dropDerivation()
 	l.now, err = l.rankLoad.pull(ctx, l.steps)
+	l.hasEnded = errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped)
 	if len(l.now.Gained) > 0 || errors.Is(err, client.ErrDone) {
 		err = cmp.Or(l.membership.checkDisplaced(ctx), err)
 	}
@@ -50,19 +55,19 @@ func (l *loop) pull(ctx context.Context, _ *attach.None) (_ *work, err error) {
 	l.membership.noteLead(ctx, w)
 	l.states.dropShares()
 	l.rules.requestCopies(w)
-	if w.Params, err = l.mapParams(l.now.Params); err != nil {
+	w.Unmap = l.dropWidened()
+	if w.Params, err = l.mapWork(); err != nil {
 		return nil, err
 	}
-	l.grads = map[int][]float32{}
+	l.grads = map[int]gradientBuffer{}
 	l.pushed = nil
 	for _, rank := range w.Ranks {
-		grad, region, err := l.bufferFor(rank, optim.Grad)
-		if err != nil {
+		if err := l.holdGradient(rank); err != nil {
 			return nil, err
 		}
-		l.grads[rank], w.Buffers = grad, append(w.Buffers, region)
+		w.Buffers = append(w.Buffers, l.grads[rank].region)
 	}
-	w.Unmap = l.freeBuffers()
+	w.Unmap = append(w.Unmap, l.freeBuffers()...)
 	w.LR, err = l.pipe.Spec.Optimizer.Rates(l.pipe.LR(l.now.Update))
 	return w, err
 }
@@ -109,8 +114,9 @@ func (l *loop) pushGradient(ctx context.Context, q *pushRequest) error {
 		return err
 	}
 	if !q.Null {
-		c.Grad = l.grads[q.Rank]
-		l.pushed = append(l.pushed, c.Grad)
+		grad := l.takeGradient(q.Rank)
+		c.Grad, c.Packed = grad.Float32s(), grad
+		l.pushed = append(l.pushed, grad)
 		c.Rates, c.Overrides = q.Rates, q.Overrides
 		if l.record.SkipsUnused {
 			c.Unused = q.Unused
@@ -124,7 +130,7 @@ func (l *loop) pushGradient(ctx context.Context, q *pushRequest) error {
 			return err
 		}
 	}
-	if err := l.rules.followRule(&c, l.grads[q.Rank]); err != nil {
+	if err := l.rules.followRule(&c, l.grads[q.Rank].values.Float32s()); err != nil {
 		return err
 	}
 	return l.steps.Push(ctx, c)

@@ -122,6 +122,9 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 	if q.Values {
 		values = &admin.First{Params: s.Conn.Memory.File, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.Conn.Waiting}
 	}
+	if q.Values && q.OnDemand {
+		values.Params = s.Conn.Memory.OnDemand()
+	}
 	var files export.Initial
 	defer files.Close()
 	if q.Values {

@@ -66,5 +66,6 @@ func (l *loop) pullFloat32(ctx context.Context, why, remedy string) error {
 	}
 	l.Conn.Warn(fmt.Sprintf(`job %q sends parameters as bfloat16, and %s, so %s: %s, or pass settings={"encoding": "f32"}`,
 		l.record.Name, why, effect, remedy))
+	l.format = nil
 	return l.worker.PullFloat32(ctx)
 }

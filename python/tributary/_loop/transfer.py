@@ -3,6 +3,7 @@
 import itertools
 from typing import Iterable, Optional, Sequence
 
+import numpy as np
 import torch
 
 from ..memory import Pinned
@@ -15,6 +16,20 @@ from .sharded import as_sharded, put
 def dense(x: torch.Tensor) -> torch.Tensor:
     """Returns a gradient in the form in which it is sent: dense, and with pairs of real numbers for complex ones."""
     return real(x.to_dense() if x.is_sparse else x)
+
+
+def _as_tensor(x: np.ndarray) -> torch.Tensor:
+    return torch.from_numpy(x).view(torch.bfloat16) if x.dtype == np.int16 else torch.from_numpy(x)
+
+
+def _for_tensor(t: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
+    """Returns the values x as float32 unless t has their type. A script may have converted a packed parameter."""
+    return x if x.dtype in (torch.float32, t.dtype) else x.float()
+
+
+def _stays_narrow(p: torch.Tensor) -> bool:
+    """Reports whether a parameter is bfloat16, and neither has nor accepts a gradient of another type."""
+    return p.dtype == getattr(p, "grad_dtype", p.dtype) == (p if p.grad is None else p.grad).dtype == torch.bfloat16
 
 
 class Transfer:
@@ -42,7 +57,7 @@ class Transfer:
     def as_tensors(self, views: Views, read_only: bool = True) -> list[torch.Tensor]:
         """Returns tensors that share their memory with the session's arrays, in the order of the job's layout."""
         if views.tensors is None:
-            views.tensors = [torch.from_numpy(x) for x in views.values()]
+            views.tensors = [_as_tensor(x) for x in views.values()]
         if self._pinned is not None:
             self._pinned.add(list(views.values()), read_only)
         return views.tensors
@@ -51,7 +66,20 @@ class Transfer:
         """Copies the arrays with the given indexes into the tensors with the same indexes."""
         self.note_devices(tensors)
         values = None if views is None else self.as_tensors(views)
-        put(self._site, [tensors[i] for i in indexes], values and [values[i] for i in indexes])
+        chosen = values and [_for_tensor(tensors[i], values[i]) for i in indexes]
+        put(self._site, [tensors[i] for i in indexes], chosen)
+
+    def fits(self, tensors: Sequence[torch.Tensor]) -> bool:
+        """Reports whether the shared memory has all digits of the job's tensors and of their gradients."""
+        session = self._member.session
+        if session is None or not session._packs:
+            return True
+        return all(_stays_narrow(t) for t, place in zip(tensors, session._places) if place.get("bfloat16"))
+
+    def follow_types(self, tensors: Sequence[torch.Tensor]) -> None:
+        """Makes the shared memory float32 if the script has given a packed tensor another type."""
+        if not self.fits(tensors):
+            self._member.own_session._unpack()
 
     def write(self, views: Optional[Views], values: Iterable[Optional[torch.Tensor]], start: int = 0) -> None:
         """Copies values into the arrays from index `start` on, and waits for the copies. None stands for zeros."""
