@@ -1,6 +1,10 @@
 package plan
 
-import "fmt"
+import (
+	"fmt"
+
+	"tributary/protocol"
+)
 
 // bytesBesideServer estimates what one worker adds to the memory of a machine that also has a server of the job. The
 // workers of a job with rounds hold only the clients that they train at the moment, so they have no such estimate.
@@ -23,4 +27,26 @@ func (p *Pipeline) ExplainMachine(memory int64, machines int) string {
 		return fmt.Sprintf("%s is too little: the job's server and workers need about %s", Rounded(memory), Rounded(server+workers))
 	}
 	return fmt.Sprintf("beside %s for the machine's workers, %s", Rounded(workers), p.ExplainCapacity(memory-workers))
+}
+
+// usualMachineBytes estimates the peak memory of a machine with a server and a worker while no bundle is divided. Only
+// the bundles' means are staged then, whereas [Pipeline.Processes] leaves room for the pushes of all ranks.
+func (p *Pipeline) usualMachineBytes() int64 {
+	passing := min(p.usualStaged()/int64(p.Bundle), p.depth()*p.pushedBytes()/int64(p.Servers))
+	if p.StreamsAggregates() {
+		passing += p.aggregateWindowBytes()
+	} else {
+		passing += p.streamBytes()
+	}
+	_, buffer := p.ServerPeak(0, false)
+	return protocol.ProcessBytes(p.serverBytes(passing)*p.replicas()) + protocol.HeapBytes(buffer) + p.bytesBesideServer()
+}
+
+// explainUsualMachine returns a further line about the memory of a launcher's job with bundles, and "" for other jobs.
+func (p *Pipeline) explainUsualMachine() string {
+	if !p.launched || !p.Spec.HasBundles() {
+		return ""
+	}
+	return fmt.Sprintf("\na machine with both peaks at about %s, with its checkpoint buffer; the server's figure also leaves room for divided bundles",
+		Rounded(p.usualMachineBytes()))
 }

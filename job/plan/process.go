@@ -48,17 +48,21 @@ func (p *Pipeline) Together(processes bool) int64 {
 
 // live estimates the bytes of live data in one server and in one worker, excluding garbage and program code.
 func (p *Pipeline) live() (server, worker int64) {
+	return p.serverBytes(p.usualStaged() + p.streamBytes()), p.workerBytes(p.packing())
+}
+
+// serverBytes estimates the live data in one server's primaries, which hold the given bytes of pushes and aggregates.
+func (p *Pipeline) serverBytes(passing int64) int64 {
 	s, servers := p.Spec, int64(p.Servers)
 	params := int64(bytesF32 * p.Layout.P)
 	versions := int64(protocol.Versions(p.Closing, s.Staleness, p.Rule.Spec()))
 	m := &p.Memory
-	heap := p.usualStaged() + p.batchBytes() + m.Slots + m.Sums + m.Copies + m.Held + m.States + m.Added + p.streamBytes() + p.logBytes()
+	heap := passing + p.batchBytes() + m.Slots + m.Sums + m.Copies + m.Held + m.States + m.Added + p.logBytes()
 	heap += p.BaseBytes / servers
 	if p.Rule.Spec().Eval != "" && p.EvalEvery > 0 && p.Closing.Who != round.Each {
 		heap += int64(protocol.EvalCopies(s.Staleness, p.EvalEvery)) * params / servers
 	}
-	server = ((versions+p.scratchVectors())*params+p.stateBytes())/servers + m.Aggregate + p.tableBytes() + protocol.HeapBytes(heap)
-	return server, p.workerBytes(p.packing())
+	return ((versions+p.scratchVectors())*params+p.stateBytes())/servers + m.Aggregate + p.tableBytes() + protocol.HeapBytes(heap)
 }
 
 // logBytes returns the most bytes that the delta logs of one server's primaries take.
@@ -203,7 +207,7 @@ func (p *Pipeline) memory(stateOwners string) string {
 	if n := p.Shared(); n > 0 {
 		text += fmt.Sprintf(", which on a server's host shares %s of it with the server", Rounded(n))
 	}
-	text += p.explainPacking()
+	text += p.explainPacking() + p.explainUsualMachine()
 	if p.Publish {
 		text += fmt.Sprintf("\nthe server's figure includes up to %s of deltas for followers", Rounded(p.logBytes()*p.replicas()))
 	}

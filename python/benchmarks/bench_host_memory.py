@@ -57,12 +57,8 @@ def measure(processes: list[Path]) -> tuple[int, int]:
 
 def estimate(explanation: str) -> float:
     """Returns the bytes that the explanation names for a server and a worker on one machine."""
-
-    def figure(pattern: str) -> float:
-        found = re.search(pattern.format(r"([\d.]+) (\w+)"), " ".join(explanation.split()))
-        return float(found[1]) * UNITS[found[2]] if found else 0
-
-    return figure("about {} for a server") + figure("and {} for a worker")
+    number, unit = re.findall(r"peaks at about ([\d.]+) (\w+)", explanation)[0]
+    return float(number) * UNITS[unit]
 
 
 def run(args: argparse.Namespace) -> None:

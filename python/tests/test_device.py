@@ -166,7 +166,7 @@ def seconds_of_copies(model, repeats):
     with contextlib.closing(cases.wrap(model, ranks=1, settings={"encoding": "native"})) as opt:
         sum(p.sum() for p in model).backward()
         tensors = opt._loop.tensors
-        copies = lambda: tensors.install(opt._loop.member.work_values), lambda: tensors.write_gradients(0, 0)
+        copies = [lambda: tensors.install(opt._loop.member.work_values), lambda: tensors.write_gradients(0, 0)]
         return [statistics.median(seconds(copy) for _ in range(repeats)) for copy in copies]
 
 
