@@ -109,3 +109,20 @@ func TestNumberOfBrokersSurvivesANoteOfAnEarlierRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacementOutranksAFastClockAfterARestart(t *testing.T) {
+	w := newWorld(t, 1, 4)
+	w.skews["h3"] = 10 * time.Hour
+	all := w.startAll()
+	w.awaitSteps()
+	w.pass(2 * time.Second)
+	w.cut("h3", "h4", time.Minute)
+	for place, l := range all[:3] {
+		w.cut("h3", l.host, time.Minute)
+		w.kill(l)
+		w.start(w.list, place)
+	}
+	w.pass(15 * time.Second)
+	w.replace(3)
+	w.exits(all[3], 2*time.Minute, "h4 has replaced this machine")
+}

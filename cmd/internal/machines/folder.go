@@ -37,6 +37,8 @@ type Note struct {
 
 	Term        int64 `json:"term,omitempty"`         // See [State.Term].
 	StoppedTerm int64 `json:"stopped_term,omitempty"` // See [State.StoppedTerm].
+	// LatestTerm is [Status.LatestTerm]. Later terms exceed it, even if its machine is cut off and has a fast clock.
+	LatestTerm int64 `json:"latest_term,omitempty"`
 	// Replaced has the current machine for each entry of the launcher's list that was replaced.
 	Replaced map[string]string `json:"replaced,omitempty"`
 }
@@ -45,7 +47,7 @@ type Note struct {
 func (s Status) Note(m Machine) Note {
 	own := s.View[m.Place]
 	return Note{Plan: own.Plan, End: own.End, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
-		Replaced: m.List.Replaced(s.Hosts)}
+		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts)}
 }
 
 // hostsFor returns the machines that have replaced entries of the list.

@@ -29,11 +29,12 @@ func (w *world) split() {
 		}
 	}
 	w.pass(w.upTo(15 * time.Second))
+	kept := int(heals/instant) % len(w.list) // Sides whose lists have no common machine never find each other again.
 	for side := range sides {
 		list := slices.Clone(w.list)
 		var replaced []int
 		for place, host := range list {
-			if !slices.Contains(sides[side], host) && w.draw.IntN(2) == 0 && len(replaced) < len(list)-1 {
+			if !slices.Contains(sides[side], host) && w.draw.IntN(2) == 0 && place != kept {
 				list[place] = w.newHost()
 				enter(side, list[place])
 				replaced = append(replaced, place)

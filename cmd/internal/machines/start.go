@@ -117,7 +117,8 @@ func (a *agreement) adopt(plan Plan) {
 		s.Store = plan.Store
 		s.Founders = founders
 		s.StoppedTerm = v.stoppedTerm(plan.Store)
-		s.Term = max(s.Started+int64(a.now), a.holders.latestTerm()+1, s.StoppedTerm+1, s.Holds.Term+1)
+		s.Term = max(s.Started+int64(a.now), a.holders.latestTerm()+1, s.StoppedTerm+1, s.Holds.Term+1,
+			a.cfg.Notes[a.cfg.Place].LatestTerm+1)
 	})
 	a.learn(a.cfg.Place, a.own.holder())
 }
