@@ -14,6 +14,7 @@ import dataclasses
 import json
 import os
 import select
+import shutil
 import sys
 import time
 from statistics import mean, median
@@ -64,6 +65,7 @@ class Row:
     options: dict = dataclasses.field(default_factory=dict)
     loses_machine: bool = False
     flags: tuple[str, ...] = ()  # of the launchers
+    local_folders: bool = False  # Otherwise the machines share the run's folder.
     warmup: int = WARMUP
     steps: int = MEASURED
 
@@ -115,6 +117,8 @@ ROWS = {
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
     "calm:default": Row(Setting(4, 1), options=ADAMW, steps=60),
     "calm:5m": Row(Setting(4, 1), options={**ADAMW, "settings": spot.SETTINGS["5m"]}, steps=60),
+    # With local folders, checkpoints get a third copy, and each machine keeps a backup.
+    "five-local": Row(Setting(5, 1, parameters=2 << 20), options=ADAMW, local_folders=True, steps=40),
     "cost:tls": Row(LARGE, options=ADAMW, flags=ONE_REPLICA),
     "cost:trusted": Row(LARGE, options=ADAMW, flags=TRUSTED),
     "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2, flags=ONE_REPLICA),
@@ -207,6 +211,12 @@ def run_ddp(setting: Setting) -> Trial:
         return meter.measure(Row(setting), scripts=True)
 
 
+def prepare_local_folders(switch: Switch, count: int) -> list[str]:
+    """Returns a folder for each machine, with a copy of the keys."""
+    switch.run(testbed.PS, "keys", "keys", "--address", f"{address(0)}:24222")
+    return [str(shutil.copytree(switch.folder / "keys", switch.folder / f"m{m}/keys").parent) for m in range(count)]
+
+
 def run_tributary(row: Row) -> Trial:
     setting = row.setting
     count = setting.machines + row.spares
@@ -215,9 +225,10 @@ def run_tributary(row: Row) -> Trial:
     script = [machines_script.__file__, json.dumps([setting.parameters, setting.backward, row.options])]
     with Switch(count, setting.mbit) as switch:
         meter = Meter(switch)
-        for machine in range(count):
+        folders = prepare_local_folders(switch, count) if row.local_folders else ["runs/job"] * count
+        for machine, folder in enumerate(folders):
             processes = setting.processes if machine < setting.machines else 0
-            launcher = switch.start(*switch.on(machine), *run, "-n", str(processes), *script)
+            launcher = switch.start(*switch.on(machine), *run, "--dir", folder, "-n", str(processes), *script)
         if row.loses_machine:
             meter.await_steps(1 + WARMUP)
             switch.unplug(count - 1)
