@@ -19,6 +19,10 @@ from test_run import PROGRAMS, Launch
 
 PATIENCE = 240  # seconds
 
+# The ways to lose three of six machines, of which five have a broker.
+THREE_BROKERS = list(itertools.combinations(range(5), 3))
+TWO_BROKERS_AND_ANOTHER = [(*pair, 5) for pair in itertools.combinations(range(5), 2)]
+
 # The script waits before the step in the file `gate`, so tests decide at which step an event meets the job.
 SCRIPT = """
 import hashlib, os, pathlib, time
@@ -88,14 +92,11 @@ class Machines(Launch):
     program = [PROGRAMS["TRIBUTARY_PS"]]
     side_by_side = True  # run.py gives each test a process.
     arguments = ()  # of the script
-    replica_flags = ("--replicas", "1")  # Most tests are about rollbacks and moves.
 
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
         self.disks = {}  # the folder of each place whose first machine has gone
         self.spare_numbers = itertools.count(100)
-        if "replicas" in settings:
-            self.replica_flags = ()
         self.new_hosts(count)
         plain = {"chunk": 256}
         settings = {**plain, "checkpoint": {"every": 10}, **settings}
@@ -137,8 +138,6 @@ class Machines(Launch):
     def launch(self, i, *flags):
         if i > 0 and not self.shared and not (self.folder(i) / "keys").exists():
             self.copy_keys(i)
-        if "--replicas" not in flags:
-            flags = (*self.replica_flags, *flags)
         return self._start(i, self.home(i), "--machines", ",".join(self.hosts), "--host", self.hosts[i], *flags)
 
     def unlisted(self, *flags):
@@ -218,10 +217,12 @@ class Machines(Launch):
         """Waits for a status in which shards or ranks have moved.
 
         A move that the launchers have begun waits for the step at the gate, and new workers get their ranks only after
-        that move. So an operator's command hastens it.
+        that move. So do new replicas and handovers. An operator's command therefore hastens them.
         """
         def placed(status):
-            if status.get("moving") == "a further server takes shards":
+            at_gate = status["step"] >= int((self.dir / "gate").read_text())
+            awaits_replicas = status.get("failovers") and at_gate and not condition(status)
+            if status.get("moving") == "a further server takes shards" or awaits_replicas:
                 self.command(i, "rebalance", "fit")
             return condition(status)
 
@@ -236,20 +237,31 @@ class Machines(Launch):
         self.wait_for_shards(0, range(len(self.hosts)))
         self.wait_for_status(0, "copies", lambda s: all(len(x.get("holders", ())) > 1 for x in s["shards"]))
 
-    def sole_holders(self, step, pairs):
-        """Returns the first of the pairs of machines that alone has some part of a checkpoint."""
+    def holders(self, step):
+        """Returns the machines that have each part of a checkpoint."""
         holders = {}
         for i in range(len(self.hosts)):
             for path in self.folder(i).glob(f"cluster/ps-{i + 1}/fit/gen-*-{step}.shard-*.db"):
                 holders.setdefault(path.name, []).append(i)
-        return next(pair for pair in pairs if list(pair) in holders.values())
+        return list(holders.values())
+
+    def wait_for_holders(self, step, count):
+        self.wait_for(f"{count} copies of step {step}", lambda: min(map(len, self.holders(step)), default=0) >= count)
+
+    def sole_holders(self, step, groups):
+        """Returns the first of the groups of machines that alone has some part of a checkpoint."""
+        groups = list(groups)
+        self.wait_for_holders(step, len(groups[0]))
+        holders = self.holders(step)
+        return next(group for group in groups if list(group) in holders)
 
     def digest(self, home):
         said = subprocess.check_output([*self.program, "model", "fit"], cwd=home, env=self.env, text=True)
         return re.search(r"digest (\w+)", said)[1]
 
     def wait_for_local_backups(self):
-        self.wait_for("local backups", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in range(3)))
+        paths = [self.folder(i) / "whole/fit.tar" for i in range(len(self.hosts))]
+        self.wait_for("local backups", lambda: all(path.exists() for path in paths))
 
     def reach(self, step, checkpoint=10, on=0):
         """Lets the job train up to a step, and waits until it has recorded the checkpoint."""

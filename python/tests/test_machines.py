@@ -19,7 +19,7 @@ TERMINATED, INTERRUPTED = 128 + signal.SIGTERM, 128 + signal.SIGINT
 class Losses(Machines):
     @long
     def test_first_machine_dies(self):
-        self.prepare(3, shared=True, timeouts={"replace": "2s"})
+        self.prepare(3, shared=True, timeouts={"replace": "2s"}, replicas=1)
         first, *others = self.launch_all()
         self.reach(13)
         first.kill()
@@ -29,7 +29,7 @@ class Losses(Machines):
             self.says(launcher, rf"ran on {self.hosts[0]} and on .*\n\Z")
 
     def test_power_and_disk_are_lost_and_the_machine_returns(self):
-        self.prepare(4)
+        self.prepare(4, replicas=1)
         first, *others = self.launch_all("-n", "2", "--fresh")
         self.reach(13)
         first.lose_power()

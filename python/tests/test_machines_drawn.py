@@ -15,8 +15,8 @@ class Drawn(Machines):
     def play(self, seed):
         self.draw = draw = random.Random(seed)
         count, self.each = draw.choice([3, 4]), draw.choice(["1", "1", "2"])
-        replicas = draw.choice([1, 1, 2])
-        self.prepare(count, shared=draw.random() < 0.5, steps=STRIDE * EVENTS + 5, pace=0.05, replicas=replicas)
+        settings = draw.choice([{}, {}, {"replicas": 1}])
+        self.prepare(count, shared=draw.random() < 0.5, steps=STRIDE * EVENTS + 5, pace=0.05, **settings)
         self.away = set(range(count))
         events = [self.one_dies, self.one_leaves, self.all_leave, self.all_die]
         events += [self.one_is_replaced, self.replaced_one_wakes_up, self.list_moves_up, self.two_die]

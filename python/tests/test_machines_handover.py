@@ -31,8 +31,6 @@ print("result", hashlib.sha256(b"".join(p.detach().float().numpy().tobytes() for
 
 
 class Handover(Machines):
-    replica_flags = ()
-
     def train_until_replicas_on(self, servers):
         """Lets the job make a step after each look at its status, because a handover needs the end of one."""
         def has_settled(status):

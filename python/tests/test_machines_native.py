@@ -53,11 +53,11 @@ class Native(Machines):
 
     @long
     def test_kills_and_a_machine_away(self):
-        self.survives()
+        self.survives("--replicas", "1")
 
     @long
     def test_the_same_with_replicas(self):
-        self.survives("--replicas", "2")
+        self.survives()
 
 
 if __name__ == "__main__":

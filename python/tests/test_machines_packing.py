@@ -69,8 +69,6 @@ print("result", hashlib.sha256(b"".join(p.detach().float().numpy().tobytes() for
 
 
 class Packing(Machines):
-    replica_flags = ()
-
     def test_process_that_cannot_pack_joins_a_packed_worker(self):
         self.prepare(1, steps=12)
         self.script(MIXED, start="")

@@ -1,6 +1,5 @@
 """Launchers that recover without a person, and runs that go back to an earlier checkpoint."""
 
-import itertools
 import json
 import os
 import re
@@ -12,7 +11,7 @@ import time
 import unittest
 
 from cluster import long
-from listed import Machines
+from listed import THREE_BROKERS, TWO_BROKERS_AND_ANOTHER, Machines
 from test_run import PROGRAMS
 
 TERMINATED = 128 + signal.SIGTERM
@@ -55,16 +54,18 @@ class Recovery(Machines):
 
     @long
     def test_all_brokers_get_a_notice_and_have_new_addresses(self):
-        self.give_notices(5, (0, 1, 2))
+        self.give_notices(4, (0, 1, 2))
 
-    def lose_parts(self, pairs):
-        """Trains past a local backup, and kills two machines that alone have a part of the later ones."""
+    def lose_parts(self, groups):
+        """Trains past a local backup, and kills three machines that alone have a part of the later ones."""
         self.prepare(6)
         self.launch_all(FLAG)
         self.reach(13)
         self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
-        lost = self.sole_holders(20, pairs)
+        lost = self.sole_holders(20, groups)
+        for i in lost:  # No machine may act on the loss of another.
+            self.latest[i].lose_power()
         for i in lost:
             self.latest[i].kill()
         return lost
@@ -74,24 +75,24 @@ class Recovery(Machines):
         os.truncate(path, path.stat().st_size * 3 // 4)
 
     @long
-    def test_two_brokers_lose_power(self):
-        self.replace_with_empty_disks(self.lose_parts(itertools.combinations(range(3), 2)))
+    def test_three_brokers_lose_power(self):
+        self.replace_with_empty_disks(self.lose_parts(THREE_BROKERS))
         self.resumes_at(10)
         for launcher in self.latest.values():
             self.says(launcher, r"restored at step 10, .* about 1\d steps are repeated")
         self.assertTrue(list(self.dir.glob("m*/runs/fit/cluster/ps-*/fit/left-behind/gen-*-20.shard-*.db")))
 
-    def test_a_broker_and_another_lose_power(self):
-        lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
-        self.damage_local_backup(min({0, 1, 2} - set(lost)))  # The other broker's file is taken then.
+    def test_two_brokers_and_another_lose_power(self):
+        lost = self.lose_parts(TWO_BROKERS_AND_ANOTHER)
+        self.damage_local_backup(min(set(range(6)) - set(lost)))  # The next machine's file is taken then.
         self.replace_with_empty_disks(lost)
         self.resumes_at(10)
         self.says(self.latest[5], "warning: the local backup .* cannot be read")
 
     @long
     def test_damaged_local_backups_end_the_run(self):
-        lost = self.lose_parts(itertools.product(range(3), (3, 4, 5)))
-        for i in range(3):
+        lost = self.lose_parts(TWO_BROKERS_AND_ANOTHER)
+        for i in range(6):
             self.damage_local_backup(i)
         self.replace_with_empty_disks(lost)
         self.ends(self.latest.values(), 1)
@@ -175,7 +176,7 @@ class Recovery(Machines):
 
     @unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
     def test_copies_fail_on_a_full_disk(self):
-        self.prepare(3, gate=10)  # The stop then writes no checkpoint.
+        self.prepare(4, gate=10)  # The stop then writes no checkpoint. Of three machines, each would have all parts.
         server = self.folder(0) / "cluster/ps-1"
         server.mkdir(parents=True)
         (self.folder(0) / "cluster/machines.lock").touch()
@@ -183,13 +184,13 @@ class Recovery(Machines):
         self.program = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size=8m none {server} && exec "$@"', "sh", *program]
         a = self.launch(0)
         self.program = program
-        b, c = self.launch(1), self.launch(2)
+        others = [self.launch(i) for i in (1, 2, 3)]
         self.reach(10, on=1)
         subprocess.run(["sh", "-c", f"cat /dev/zero > /proc/{a.process.pid}/root{server}/filler"], capture_output=True)
-        for launcher in b, c:
+        for launcher in others:
             launcher.terminate()
-        self.ends([b, c], TERMINATED)
-        self.assertIn("warning: keep the folder runs/fit", b.output + c.output)
+        self.ends(others, TERMINATED)
+        self.assertIn("warning: keep the folder runs/fit", "".join(launcher.output for launcher in others))
 
     def network(self):
         """Returns the start of a command that runs in a new network namespace."""

@@ -11,7 +11,7 @@ import subprocess
 import unittest
 
 from cluster import long
-from listed import Machines
+from listed import THREE_BROKERS, TWO_BROKERS_AND_ANOTHER, Machines
 
 TERMINATED = 128 + signal.SIGTERM
 needs_mounts = unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
@@ -114,21 +114,21 @@ class Files(Spot):
         self.assertEqual(min(self.pulled()), 13)
 
     def test_two_machines_of_a_shared_folder_die(self):
-        self.prepare(5, shared=True, timeouts={"replace": "4s"})
+        self.prepare(5, shared=True, timeouts={"replace": "4s"}, replicas=1)
         self.launch_all()
         self.reach(13)
         for i in self.sole_holders(10, itertools.product(range(3), (3, 4))):
             self.latest.pop(i).kill()
         self.completes(list(self.latest.values()), ranks=5)
 
-    def lose_two_disks(self, pairs):
+    def lose_three_disks(self, groups):
         self.prepare(6)
         self.launch_all()
         self.reach(13)
         self.wait_for_local_backups()
         self.reach(23, checkpoint=20)
-        lost = self.sole_holders(20, pairs)
-        for i in lost:  # The second machine must not act on the first one's loss.
+        lost = self.sole_holders(20, groups)
+        for i in lost:  # No machine may act on the loss of another.
             self.latest[i].signal_all(signal.SIGSTOP)
         for i in lost:
             self.latest[i].kill()
@@ -136,8 +136,8 @@ class Files(Spot):
         return [launcher for launcher in self.latest.values() if launcher.runs]
 
     @long
-    def test_two_of_six_disks_are_lost(self):
-        launcher = self.lose_two_disks(itertools.product(range(5), (3, 4, 5)))[0]
+    def test_three_of_six_disks_are_lost(self):
+        launcher = self.lose_three_disks(TWO_BROKERS_AND_ANOTHER)[0]
         self.says(launcher, "end all launchers, and start them again: .* local backup of step 10")
         for other in self.latest.values():
             other.terminate()
@@ -147,8 +147,8 @@ class Files(Spot):
         self.assertEqual(min(self.pulled()), 10)
 
     @long
-    def test_two_disks_are_lost_with_the_store(self):
-        others = self.lose_two_disks(itertools.combinations(range(3), 2))
+    def test_three_disks_are_lost_with_the_store(self):
+        others = self.lose_three_disks(THREE_BROKERS)
         for launcher in others:
             launcher.terminate()
         self.ends(others, 1)

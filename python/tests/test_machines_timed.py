@@ -18,7 +18,7 @@ class Timed(Machines):
         self.completes(launchers, ranks=3)
 
     def test_after_on_a_network_that_two_machines_trust(self):
-        self.prepare(3, gate=39, pace=0.1, checkpoint={"every": 0, "after": "1s"}, timeouts={"replace": "5s"})
+        self.prepare(3, gate=39, pace=0.1, checkpoint={"every": 0, "after": "1s"}, timeouts={"replace": "5s"}, replicas=1)
         self.env["TRIBUTARY_DIRECT"] = "tcp"
         launchers = [self.launch(0, "--trusted-network"), self.launch(1, "--trusted-network"), self.launch(2)]
         self.loses_a_machine_after_a_checkpoint(launchers[:])
@@ -29,7 +29,7 @@ class Timed(Machines):
 
     @long
     def test_extra(self):
-        self.prepare(3, steps=45, gate=44, pace=1, checkpoint={"extra": True})
+        self.prepare(3, steps=45, gate=44, pace=1, checkpoint={"extra": True}, replicas=1)
         self.loses_a_machine_after_a_checkpoint(self.launch_all())
 
 
