@@ -1,11 +1,13 @@
 """`tributary run --machines LIST` with its default replicas: a machine leaves and returns, and the job never moves."""
 
+import array
 import unittest
 
 from cluster import long
 from listed import Machines
 
 # One process alone names the settings that --machines chooses.
+ROUNDED = {"encoding": "native", "round_aggregate": True}
 TORCH_SCRIPT = """
 import hashlib, os, pathlib, time
 import torch
@@ -15,6 +17,8 @@ ROOT, ME = pathlib.Path(__file__).parent, os.environ.get("MACHINE")
 settings = {"checkpoint": {"every": 10}, "timeouts": {"replace": "3s", "failover": "3s"}} if ME else ALONE
 torch.manual_seed(0)
 model = torch.nn.Linear(256, 256, dtype=getattr(torch, DTYPE))
+model.base = torch.nn.Module()
+model.base.register_buffer("codes", torch.arange(2**30, 2**30 + 10**6, dtype=torch.int32).view(1000, -1))
 opt = tributary.wrap(model, torch.optim.AdamW(model.parameters()), steps=60, settings={"chunk": 8192, **settings}, **OPTIONS)
 while not opt.ended:
     rank, step = opt.unit
@@ -71,7 +75,19 @@ class Handover(Machines):
 
     @long
     def test_clipped_bundles_in_bfloat16(self):
-        self.keeps_its_result("bfloat16", {"clip": 0.01}, {"encoding": "native", "bundle_parts": 2}, bundle=4)
+        self.keeps_its_result("bfloat16", {"clip": 0.01}, {**ROUNDED, "bundle_parts": 2}, bundle=4)
+
+    @long
+    def test_bfloat16_has_replicas_by_default_and_survives_a_notice(self):
+        self.prepare(3, steps=60)
+        self.script(TORCH_SCRIPT, start=f"DTYPE, OPTIONS, ALONE = 'bfloat16', {{}}, {ROUNDED}")
+        launchers = self.lose_and_return()
+        launchers[2].terminate()
+        self.train_until_replicas_on({"ps-1", "ps-2"})
+        self.completes(launchers[:2], ranks=3)
+        self.command(0, "model", "fit")
+        codes = array.array("i", range(2**30, 2**30 + 10**6)).tobytes()
+        self.assertTrue(codes in (self.home(0) / "fit.safetensors").read_bytes(), "the export lacks the quantized base")
 
     @long
     def test_optimizer_in_the_workers(self):

@@ -7,7 +7,7 @@ import unittest
 from cluster import long
 from listed import Machines
 
-# One process alone names the two settings that --machines chooses.
+# One process alone names the settings that --machines chooses.
 SCRIPT = """
 import hashlib, os, pathlib, time
 import torch
@@ -15,7 +15,7 @@ import tributary
 
 ROOT, ME = pathlib.Path(__file__).parent, os.environ.get("MACHINE")
 (ROOT / f"pid-{ME}").write_text(str(os.getpid()))
-settings = {"checkpoint": {"every": 2}} if ME else {"encoding": "native", "bundle_parts": 2}
+settings = {"checkpoint": {"every": 2}} if ME else {"encoding": "native", "bundle_parts": 2, "round_aggregate": True}
 torch.manual_seed(0)
 model = torch.nn.Sequential(torch.nn.Linear(256, 256, dtype=torch.bfloat16), torch.nn.LayerNorm(256))
 opt = tributary.Optimizer(model, rule="adamw", lr=0.01, steps=12, settings=settings)
