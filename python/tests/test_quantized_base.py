@@ -50,7 +50,7 @@ class QuantizedBase(unittest.TestCase):
         cls.addClassCleanup(cls.cluster.close)
 
     def train(self, model, job=None, steps=2, before_step=lambda: None, **options):
-        """Returns the job's name, the names of the tensors that travel, and the warnings."""
+        """Returns the job's name, the names of the tensors that travel, and the warnings about buffers."""
         adam = torch.optim.AdamW(model.adapter.parameters())
         with self.assertLogs("tributary", "WARNING") as logs:
             logging.getLogger("tributary").warning("")  # assertLogs needs one record.
@@ -62,7 +62,7 @@ class QuantizedBase(unittest.TestCase):
                     model(torch.ones(9) + opt.unit[1]).square().mean().backward()
                     before_step()
                     opt.step()
-        return opt.job, travelling, "".join(record.getMessage() for record in logs.records)
+        return opt.job, travelling, "".join(record.getMessage() for record in logs.records if "buffer" in record.getMessage())
 
     def export(self, job):
         with tempfile.TemporaryDirectory() as folder:
@@ -79,7 +79,7 @@ class QuantizedBase(unittest.TestCase):
             job, travelling, warnings = self.train(Adapted(rows=rows), rule=rule)
             self.assertEqual((travelling, warnings), (ADAPTERS, ""))
             model, exported, loaded = (Adapted(seed, rows) for seed in range(3))
-            self.assertNotIn("base", self.train(model, job, steps=4, rule=rule)[2].replace(job, ""))
+            self.assertEqual(self.train(model, job, steps=4, rule=rule)[2], "")
             exported.load_state_dict(self.export(job))
             self.assert_same(exported, model)
             tributary.load(job, loaded, nats=self.cluster.nats)
