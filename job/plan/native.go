@@ -43,7 +43,7 @@ func checkRounding(r *job.Record) error {
 		return nil
 	}
 	return job.Problems{{Path: "round_aggregate", Text: fmt.Sprintf("needs the encoding native and a rule other than external, "+
-		"and the job has %s and %s: leave it out", r.Spec.Encoding.Push, r.Spec.Optimizer.Rule)}}
+		"and the job has %s and %s: want false", r.Spec.Encoding.Push, r.Spec.Optimizer.Rule)}}
 }
 
 // planNativePulls lets workers pull narrow chunks as bfloat16 if the rounded copies fit the memory budget beside all

@@ -90,6 +90,15 @@ class QuantizedBase(unittest.TestCase):
         model.adapter.bias.requires_grad_(False)
         self.assertEqual(set(self.export(self.train(model)[0])), {"adapter.weight"})
 
+    def test_export_without_a_checkpoint_warns(self):
+        model = Adapted()
+        with contextlib.closing(tributary.Optimizer(model, next(NAMES), steps=9, nats=self.cluster.nats)) as opt:
+            job = opt.job
+        self.cluster.ps("stop", job)
+        with self.assertLogs("tributary", "WARNING") as logs:
+            self.assertEqual(set(self.export(job)), ADAPTERS)
+        self.assertIn("will lack the quantized base", logs.output[0])
+
     def test_module_with_a_trained_parameter_is_no_base(self):
         model = Adapted()
         model.register_buffer("queue", torch.zeros(2, 2, dtype=torch.int64))

@@ -1,6 +1,7 @@
 """Saves a job's model from a script."""
 
 import json
+import logging
 import os
 import subprocess
 from typing import Optional, Union
@@ -9,6 +10,8 @@ from .._base.arguments import job_name
 from ..errors import TributaryError
 from ..worker import flags
 from .launch import server_program
+
+log = logging.getLogger("tributary")
 
 
 def export(
@@ -50,4 +53,7 @@ def export(
         raise TributaryError(
             f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {run.returncode}'}"
         )
+    for line in run.stderr.splitlines():
+        if warning := line.partition("warning: ")[2]:
+            log.warning("%s", warning)
     return int(json.loads(run.stdout)["step"])
