@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"testing"
@@ -65,6 +66,7 @@ func (w *world) backupStep(m *machine) uint64 {
 
 func (w *world) settleWithBackups() {
 	w.settle()
+	w.await("a third copy", func() bool { return len(w.files(fmt.Sprintf("gen-*-%d.shard-0.db", w.history().Step()))) >= 3 })
 	for _, m := range w.machines {
 		w.await("a local backup on "+m.name, func() bool { return w.backupStep(m) > 0 })
 	}
