@@ -8,12 +8,12 @@ import (
 	"unicode/utf8"
 )
 
-// manual returns the pages that users read from top to bottom. The reference, the lists of papers and the protocol
-// are not among them.
+// manual returns the pages that users read from top to bottom. The reference, the lists of papers, the protocol
+// and the index are not among them.
 func manual(t *testing.T) map[string]string {
 	all := pages(t)
 	for page := range all {
-		if page != "../README.md" && (strings.Contains(page, "/") || page == "protocol.md") {
+		if page != "../README.md" && (strings.Contains(page, "/") || page == "protocol.md" || page == indexPage) {
 			delete(all, page)
 		}
 	}

@@ -1,4 +1,4 @@
-// Cluster is a Go program that joins a running cluster, as a federated site or as nodes of a decentralized job. Its
+// Command cluster joins a running cluster, as a federated site or as nodes of a decentralized job. Its
 // model is a point that approaches the mean of all targets. The jobs are in sites.yaml and nodes.yaml.
 package main
 

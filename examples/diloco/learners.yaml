@@ -1,5 +1,4 @@
-# tributary simulate examples/diloco/learners.yaml
-# Twelve machines that are up for nine tenths of the time.
+# Twelve DiLoCo learners that are up for nine tenths of the time. Run: tributary simulate examples/diloco/learners.yaml
 name: learners
 model: {kind: mlp, hidden: [32]}
 batch: 4
