@@ -43,6 +43,19 @@ class LastLeader(test_run.Launch):
         self.script(WAIT + LATE)
         self.assertIn("[0] leads False", self.finish(self.start("-n", "2", "fit.py", "0")))
 
+    def test_the_first_process_leads_first(self):
+        self.script("""
+            from unittest import mock
+            with mock.patch("os.getpid", lambda: 9 - ME):  # Processes start in any order.
+                name = tributary.session._name()
+            s = tributary.join("fit", {"w": np.ones(8)}, rule="sgd", lr=0.1, steps=1, worker=name)
+            for rank in s.pull().ranks:
+                print("rank", rank)
+                s.push(rank, {"w": np.ones(8)})
+            s.pull()
+        """)
+        self.assertIn("[0] rank 0", self.run_to_end("-n", "2", "fit.py"))
+
     def test_it_leads_after_a_failure(self):
         self.script(WAIT + LATE)
         self.assertIn("[0] leads True", self.finish(self.start("-n", "2", "fit.py", "1"), code=1))

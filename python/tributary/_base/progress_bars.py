@@ -5,16 +5,20 @@ import logging
 import sys
 
 
-def end_line_of_bar(record: logging.LogRecord) -> bool:
-    """Is a filter that lets every message pass. A bar continues below the message."""
+def end_line_of_bar() -> None:
+    """Begins a new line if a bar is shown. The bar continues below the text that follows."""
     tqdm = getattr(sys.modules.get("tqdm"), "tqdm", None)
     with contextlib.suppress(AttributeError, OSError, RuntimeError, ValueError):  # Threads open and close bars.
         shown = [bar for bar in getattr(tqdm, "_instances", ()) if not bar.disable]
         if shown:
             print(file=shown[0].fp, flush=True)
+
+
+def _before_message(_: logging.LogRecord) -> bool:
+    end_line_of_bar()
     return True
 
 
 def install() -> None:
-    """Adds the filter to the package's logger."""
-    logging.getLogger("tributary").addFilter(end_line_of_bar)
+    """Adds a filter to the package's logger."""
+    logging.getLogger("tributary").addFilter(_before_message)

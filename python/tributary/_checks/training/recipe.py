@@ -5,6 +5,7 @@ import sys
 import weakref
 from typing import NamedTuple, Optional, Sequence, Sized
 
+from ..._base.progress_bars import end_line_of_bar
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.rates import Rates
@@ -65,6 +66,7 @@ class Recipe(Check):
     def pulled(self) -> None:
         """Prints the line once the first step has been made. It is no warning, so it bypasses `logging`."""
         if self._line and self._due.steps_done:
+            end_line_of_bar()
             with contextlib.suppress(OSError, ValueError, AttributeError):  # Standard error may be closed or missing.
                 sys.stderr.write(f"job {self._member.job!r}: {self._line}\n")
             self._line = ""
