@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import shutil
 import signal
+import socket
 import sys
 import unittest
 import warnings
@@ -52,11 +53,13 @@ class SameOutputs:
         def run(index):
             os.chdir(folder)
             os.environ.update(env, TRIBUTARY_LOCAL_RANK=str(index))
+            if "WORLD_SIZE" in env:
+                os.environ.update(RANK=str(index), LOCAL_RANK=str(index), GLOO_SOCKET_IFNAME="lo")
             sys.stdout = open(os.devnull, "w")
             warnings.simplefilter("ignore")
             logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
             logging.getLogger("tributary").addHandler(logging.FileHandler("log"))
-            settings = {**disturbed.SETTINGS, "workers": count}
+            settings = {**disturbed.SETTINGS, "workers": 1 if "WORLD_SIZE" in env else count}
             getattr(disturbed, self.script_name)(faults, job, nats=self.cluster.nats, settings=settings, **options)
 
         def have_ended():
@@ -160,6 +163,17 @@ class Trainer(SameOutputs, Launch):
         tokens = 18 * 2 * 4 * 4
         self.assertEqual([self.calm["history"][-1][key] for key in ("num_input_tokens_seen", "total_flos")], [tokens, 6 * 65 * tokens])
         self.assertEqual([entry["step"] for entry in self.calm["history"] if "grad_norm" in entry], [*range(2, 20, 2)])
+
+    @long
+    def test_ddp_group_trains_and_then_repeats_the_end(self):
+        with socket.socket() as free:
+            free.bind(("127.0.0.1", 0))
+            env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free.getsockname()[1]), "WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2"}
+        self.fork(2, env=env)
+        self.calm = self.outputs()
+        self.assertEqual(self.calm["history"][-1]["total_flos"], 2 * type(self).calm["history"][-1]["total_flos"])
+        (self.dir / "outputs.json").unlink()
+        self.assert_calm(self.fork(2, env=env))
 
 
 @unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")

@@ -153,13 +153,12 @@ class StepEnds:
     def finish(self) -> None:
         """Gives every process the totals of the whole job."""
         leads = self._trainer._leads
-        if self._job is None or (leads and self.totals.step >= self._step):
-            return
-        pushed = self._job.read_all()
-        if not leads and pushed.state is not None:
-            self.totals.load(pushed.state["totals"])
-        self.totals.add_until(self._step, pushed)
-        self.totals.show_counts(self._trainer)
+        if self._job is not None and (not leads or self.totals.step < self._step):
+            pushed = self._job.read_all()
+            if not leads and pushed.state is not None:
+                self.totals.load(pushed.state["totals"])
+            self.totals.add_until(self._step, pushed)
+        self.totals.show_counts(self._trainer)  # A DDP group that stops early has counted a further batch.
 
     # After a takeover, a rollback or a resume.
 
