@@ -310,6 +310,29 @@ class HuggingFace(unittest.TestCase):
             self.assertEqual(self.trainer({"max_steps": 2}, callbacks=[Needs()]).train().global_step, 2)
         self.assertIn("cannot repeat on_step_end of step 1", "".join(logs.output))
 
+    def test_calm_run_leaves_the_attributes_of_a_callback_alone(self):
+        steps = set()
+
+        class Collects(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
+            def __init__(self):
+                self.steps = steps
+
+            def on_step_end(self, args, state, control, **_):
+                self.steps.add(state.global_step)
+
+            def state(self):
+                return {"args": {}, "attributes": {"steps": sorted(self.steps)}}
+
+        self.trainer({"max_steps": 2, "save_strategy": "no"}, callbacks=[Collects()]).train()
+        self.assertEqual(steps, {1, 2})
+
+    def test_infinite_losses_do_not_end_the_training(self):
+        trainer = self.trainer({"max_steps": 2, "logging_steps": 2, "save_strategy": "no"}, job_options={"settings": {"on_bad": "null"}})
+        own = trainer.training_step
+        trainer.training_step = lambda *args: own(*args) + torch.inf
+        trainer.train()
+        self.assertEqual(logged(trainer, "loss"), {2: torch.inf})
+
     def test_loss_that_ignores_the_token_count(self):
         class Ignores(Trainer):
             def compute_loss(self, model, inputs, num_items_in_batch=None):

@@ -204,6 +204,27 @@ class Lightning(Launch):
             rows = {file.parent.name: len(file.read_text().splitlines()) - 1 for file in (self.dir / job).glob("*/metrics.csv")}
             self.assertEqual(rows, {os.path.basename(logger().log_dir): 2})
 
+    def test_going_back_to_the_first_step_keeps_earlier_rows(self):
+        logger = lit.pl.loggers.CSVLogger(self.dir, "rows", 0)
+        logger.log_metrics({"baseline": 12345}, 0)
+        logger.save()
+        stale = iter([True, True])  # at the start, and after the first push
+        with mock.patch("tributary._frameworks.job_state.JobState.is_stale", lambda *_: next(stale, False)):
+            self.fit(lit.Module(), "rows", max_epochs=1, logger=logger)
+        self.assertIn("12345", (self.dir / "rows/version_0/metrics.csv").read_text())
+
+    def test_callback_that_has_no_state_before_the_training(self):
+        class Late(lit.pl.Callback):
+            scales = None
+
+            def on_train_start(self, *_):
+                self.scales = [1.0]
+
+            def state_dict(self):
+                return {"scales": list(self.scales)}
+
+        self.assertEqual(self.fit(lit.Module(), "late", max_epochs=1, callbacks=[Late()]).global_step, 4)
+
     def test_a_process_that_takes_the_lead_keeps_that_log_too(self):
         """It has chosen its version before the first leader wrote there."""
         import lightning_fabric

@@ -120,7 +120,7 @@ class SmallStates:
                 texts[name] = text if text and name in versions and version == versions[name] else _text(states[name])
             except Invalid:
                 self._left_out.add(name)
-            except AttributeError:  # The callback makes its state in a later hook.
+            except Exception:  # The callback makes its state in a later hook. A lasting error recurs in a checkpoint.
                 continue
         while sum(map(len, texts.values())) > MOST_BYTES:
             largest = max(sorted(texts), key=lambda name: len(texts[name]))

@@ -50,18 +50,21 @@ class KeptState:
         """Returns the state as JSON."""
         trainer = self._trainer
         state = trainer.state
-        callbacks = {name: functools.partial(_attributes, c) for name, c in stateful_callbacks(trainer).items()}
         return {
             "best_metric": None if state.best_metric is None else float(state.best_metric),
             "best_step": state.best_global_step,
             "best_checkpoint": state.best_model_checkpoint,
             "best_place": self._best,
-            "callbacks": self._small.texts(callbacks),
+            "callbacks": self._callback_texts(),
             "totals": self._totals.save(),
             "logged_at": trainer._globalstep_last_logged,
             "logs": len(state.log_history),
             "last": state.max_steps,
         }
+
+    def _callback_texts(self) -> dict[str, str]:
+        callbacks = stateful_callbacks(self._trainer)
+        return self._small.texts({name: functools.partial(_attributes, c) for name, c in callbacks.items()})
 
     def load(self, saved: dict) -> list[Any]:
         """Continues from a result of `save`, and returns the callbacks whose state that has."""
@@ -74,8 +77,10 @@ class KeptState:
         trainer._globalstep_last_logged = saved["logged_at"]
         self._totals.load(saved["totals"])
         callbacks = {name: c for name, c in stateful_callbacks(trainer).items() if name in saved["callbacks"]}
+        own = self._callback_texts()
         for name, callback in callbacks.items():
-            vars(callback).update(from_text(saved["callbacks"][name], trainer.args.device))
+            if own.get(name) != saved["callbacks"][name]:  # A copy would replace objects that the script shares.
+                vars(callback).update(from_text(saved["callbacks"][name], trainer.args.device))
         return list(callbacks.values())
 
     def save_history(self) -> None:

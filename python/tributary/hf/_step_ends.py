@@ -107,7 +107,7 @@ class StepEnds:
             trainer.control.should_evaluate = trainer.control.should_save = False
         grad_norm = self._add_up()
         if trainer.control.should_log:
-            trainer._tr_loss.fill_(float(self.totals.unlogged))
+            trainer._tr_loss.copy_(torch.tensor(float(self.totals.unlogged)))  # fill_ raises an error on overflow.
             self.totals.unlogged = 0.0
         trainer._maybe_log_save_evaluate(
             trainer._tr_loss,

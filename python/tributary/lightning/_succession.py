@@ -122,6 +122,8 @@ class Succession:
         elif not self._has_led:
             begin_new_versions(others)
         self.outputs.note_logs()
+        if step == self._first:  # A rollback keeps the earlier rows, such as those of validate() or of another fit.
+            self._initial["outputs"] = self.outputs.save()
         self._has_led = True
 
     @property
