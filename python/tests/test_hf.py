@@ -310,6 +310,16 @@ class HuggingFace(unittest.TestCase):
             self.assertEqual(self.trainer({"max_steps": 2}, callbacks=[Needs()]).train().global_step, 2)
         self.assertIn("cannot repeat on_step_end of step 1", "".join(logs.output))
 
+    def test_a_repeated_step_that_lacks_room_fails(self):
+        class Fails(transformers.TrainerCallback):
+            def on_step_end(self, *_, **__):
+                fail()
+
+        self.trainer({"max_steps": 1}).train()
+        for fail in lambda: torch.save({}, self.dir / "absent" / "file"), lambda: torch.empty(1 << 60):
+            with self.assertRaisesRegex(RuntimeError, "absent|allocate"):
+                self.trainer({"max_steps": 1}, callbacks=[Fails()]).train()
+
     def test_calm_run_leaves_the_attributes_of_a_callback_alone(self):
         steps = set()
 

@@ -7,6 +7,7 @@ process that leads without having made that push loads the state, and repeats th
 import contextlib
 import json
 import logging
+import traceback
 from typing import Any, Callable, Iterator, Mapping, NamedTuple, Optional
 
 from .._base.rank_states import read_heads
@@ -134,6 +135,13 @@ def _text(state: Callable[[], Any]) -> str:
     return to_text(state(), "a callback")
 
 
+def _lacks_room(error: Exception) -> bool:
+    """Reports whether torch has run out of memory or could not write a file. It raises a `RuntimeError` for both."""
+    modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__))
+    lacks_memory = "out of memory" in str(error) or "can't allocate memory" in str(error)
+    return isinstance(error, RuntimeError) and (lacks_memory or "torch.serialization" in modules)
+
+
 @contextlib.contextmanager
 def before_first_batch(job: str, what: str) -> Iterator[None]:
     """Turns an error of the script's code into a warning, since that code may rely on a batch having been trained.
@@ -143,7 +151,7 @@ def before_first_batch(job: str, what: str) -> Iterator[None]:
     try:
         yield
     except (ArithmeticError, AttributeError, LookupError, NameError, RuntimeError, TypeError, ValueError) as e:
-        if isinstance(e, TributaryError):
+        if isinstance(e, TributaryError) or _lacks_room(e):
             raise
         log.warning(
             "job %r: this process cannot repeat %s before it has trained a batch (%r): "
