@@ -403,6 +403,16 @@ class HuggingFace(unittest.TestCase):
         self.assertGreater(distance(elsewhere.model, leader.model), 0)
         self.assertIn("keeps the last weights", logs.output[-1])
 
+    def test_the_checkpoint_of_another_run_is_not_the_best(self):
+        from tributary.hf._state import KeptState
+
+        trainer = self.trainer()
+        trainer.state = transformers.TrainerState(global_step=2, best_global_step=2, best_metric=0.5, best_model_checkpoint=str(self.dir))
+        trainer.state.save_to_json(self.dir / "trainer_state.json")
+        for trainer.state.best_metric, found in (0.5, str(self.dir)), (0.25, None):
+            KeptState(trainer, None, "").find_best()
+            self.assertEqual(trainer.state.best_model_checkpoint, found)
+
     def test_each_process_takes_one_gpu(self):
         trainer = self.trainer()
         self.addCleanup(setattr, trainer.args.distributed_state, "device", torch.device("cpu"))

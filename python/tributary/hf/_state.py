@@ -2,6 +2,7 @@
 
 import collections
 import functools
+import json
 import logging
 import os
 from typing import Any, Optional
@@ -33,6 +34,16 @@ def stateful_callbacks(trainer: Any) -> dict[str, Any]:
 
 def _attributes(callback: Any) -> dict:
     return callback.state().get("attributes", {})
+
+
+def _has_best(folder: str, state: Any) -> bool:
+    """Reports whether a folder has a whole checkpoint, and not another run's of the best step."""
+    try:
+        with open(os.path.join(folder, TRAINER_STATE_NAME), encoding="utf-8") as file:
+            saved = json.load(file)
+    except (OSError, ValueError):
+        return False
+    return saved.get("global_step") != state.best_global_step or saved.get("best_metric") == state.best_metric
 
 
 class KeptState:
@@ -129,7 +140,7 @@ class KeptState:
             return
         best = self._best or BestPlace(trainer.state.best_global_step or 0, "an earlier leader's machine", named)
         folders = named, best.path, os.path.join(trainer.args.output_dir or "", os.path.basename(named))
-        found = next((f for f in folders if os.path.isfile(os.path.join(f, TRAINER_STATE_NAME))), None)
+        found = next((f for f in folders if _has_best(f, trainer.state)), None)
         trainer.state.best_model_checkpoint = found
         if found is None:
             best.warn_of_absence(trainer.job, "the model keeps the last weights")
