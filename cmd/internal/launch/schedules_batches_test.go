@@ -14,7 +14,7 @@ import (
 )
 
 // batches are the ways in which a cloud reclaims several machines. They check the table of losses in
-// docs/reference/machines.md.
+// docs/failures.md.
 var batches = []event{
 	{"two machines lose power", (*world).cutTwo},
 	{"notices come in waves", (*world).noticeInWaves},

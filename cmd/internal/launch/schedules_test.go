@@ -18,7 +18,7 @@ import (
 )
 
 // event is something that happens to a run whose machines all work. It checks the statuses that
-// docs/reference/machines.md gives.
+// docs/failures.md gives.
 type event struct {
 	name   string
 	happen func(*world)
