@@ -10,7 +10,9 @@ import (
 
 // Two of five servers never return, whether or not the latest checkpoint has its third copies. Only one is kept.
 func TestTwoServersLosePower(t *testing.T) {
-	fits := func(p *Plan) bool { return p.Exact() && p.Closing.Who != round.Decided && p.Steps >= 12*p.Phases && !p.First }
+	fits := func(p *Plan) bool {
+		return p.Exact() && p.Closing.Who != round.Decided && p.Steps >= 12*p.Phases && !p.First
+	}
 	var total Counts
 	for p := range plansWith(t, 1, tier.Pick[uint64](8, 60, 300), featuresWith("backups"), fits) {
 		p = p.withoutFaults()
