@@ -79,6 +79,9 @@ func (l *launcher) awaitSaves(ctx context.Context, repeat func(job string)) (err
 const objectionTime = 2 * reportEvery
 
 func (l *launcher) awaitSave(ctx context.Context, job string, repeat func(job string)) saveState {
+	if l.cmd.list == nil && (l.cmd.joins() || l.cmd.Host != "") { // Listed launchers listen from their start.
+		l.saves.awaitLeader(ctx, job)
+	}
 	lastWorker := l.lastWorker(ctx, job)
 	line := machines.WaitingLine{Say: l.out.say}
 	for notChosen := time.Now(); ; admin.Sleep(ctx, retryEvery) {

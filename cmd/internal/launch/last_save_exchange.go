@@ -43,9 +43,10 @@ type reportKey struct{ job, launcher string }
 // ownSave is a launcher's part in the last save of one job.
 type ownSave struct {
 	saveReport
-	leader   *process // has last taken the lead
-	leads    bool     // That start of the process still runs.
-	isPublic bool     // The report matters to others. During training, only the launchers of leaders send theirs.
+	leader   *process  // has last taken the lead
+	leads    bool      // That start of the process still runs.
+	isPublic bool      // The report matters to others. During training, only the launchers of leaders send theirs.
+	followed time.Time // when the launcher began to listen to the others
 }
 
 // exchangeSaves sets l.saves, which works until the launcher's parts end.
@@ -116,7 +117,7 @@ func (x *saveExchange) change(f func()) {
 // follow returns the own part in a job, and listens to the others from then on. The caller holds x.mu.
 func (x *saveExchange) follow(job string) *ownSave {
 	if x.own[job] == nil {
-		x.own[job] = &ownSave{saveReport: saveReport{Launcher: x.id}}
+		x.own[job] = &ownSave{saveReport: saveReport{Launcher: x.id}, followed: time.Now()}
 		if !x.hearsAll {
 			x.servers.listen(comm.LastSaveSubject(job, "*"), x.receive)
 		}
@@ -211,6 +212,15 @@ func (x *saveExchange) noteRepeat(job string) {
 		x.own[job].Led = true
 		x.own[job].Repeats = true
 	})
+}
+
+// awaitLeader gives the report of a job's leader time to arrive. A short job may end before that report is repeated.
+func (x *saveExchange) awaitLeader(ctx context.Context, job string) {
+	ctx, cancel := context.WithDeadline(ctx, x.ownPart(job).followed.Add(3*reportEvery))
+	defer cancel()
+	hasLed := func(r saveReport) bool { return r.Led }
+	for !slices.ContainsFunc(x.reports(job), hasLed) && admin.Sleep(ctx, retryEvery) {
+	}
 }
 
 // jobs returns the sorted names of the jobs that have reports.
