@@ -28,20 +28,20 @@ def save(value):
 PLAIN = """
 import numpy as np
 import tributary
-from tributary._launch import last_leader
+from tributary._launch import job_queries, last_leader
 
 if sys.argv[1] == "trainer":
     last_leader.allow_repeat("fit")
 name = {"worker": "0-guest"} if ME == "8" else {}  # It sorts first, and so gets rank 0.
-s = tributary.join(None, {"w": np.zeros(4096)}, rule="sgd", lr=1, steps=5, settings={"chunk": 256}, **name)
 trained = False
 try:
+    s = tributary.join(None, {"w": np.zeros(4096)}, rule="sgd", lr=1, steps=5, settings={"chunk": 256}, **name)
     while work := s.pull():
         trained = True
         for rank in work.ranks:
             s.push(rank, {"w": -np.ones(4096)})
-except tributary.Done:
-    steps = round(s.final()["w"].mean())
+except tributary.Done:  # As in the trainers, it may come from joining a finished job.
+    steps = round(s.final()["w"].mean()) if trained else job_queries.describe("fit", {}).steps
 if s._leads if trained else last_leader.leads_finished("fit", {}):
     last_leader.note_lead("fit")
     save(steps)
