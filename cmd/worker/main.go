@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"tributary/cmd/internal/cli"
-	_ "tributary/cmd/internal/workbook" // lets data files be Excel workbooks
+	_ "tributary/cmd/internal/local/workbook" // lets data files be Excel workbooks
 )
 
 type grammar struct {

@@ -24,7 +24,7 @@ import (
 	"tributary/cmd/internal/bench/compare"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/local/proc"
 	"tributary/comm/keys"
 	"tributary/job"
 	"tributary/job/plan"

@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/results"
-	"tributary/cmd/internal/rundir"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/worker"

@@ -17,7 +17,7 @@ import (
 
 	"tributary/cmd/internal/bench/kernelbench"
 	"tributary/cmd/internal/bench/stats"
-	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/local/proc"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/job/jobfile"

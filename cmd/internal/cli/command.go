@@ -7,7 +7,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"tributary/cmd/internal/trials"
+	"tributary/cmd/internal/local/trials"
 	"tributary/worker"
 )
 

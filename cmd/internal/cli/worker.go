@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tributary/client"
-	"tributary/cmd/internal/trials"
+	"tributary/cmd/internal/local/trials"
 	"tributary/worker"
 )
 

@@ -9,11 +9,11 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
-	"tributary/cmd/internal/rundir"
 )
 
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 	"tributary/job/plan"
 )

@@ -13,8 +13,8 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
-	"tributary/cmd/internal/rundir"
 	"tributary/watch"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 func must(t *testing.T, err error) {

@@ -14,7 +14,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/sitelink"
 	"tributary/watch"
 )

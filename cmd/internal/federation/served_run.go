@@ -13,7 +13,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // sitesFile holds the [servedRun] in the folder of a run of run_server.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/training"
 	"tributary/job"
 	"tributary/job/plan"

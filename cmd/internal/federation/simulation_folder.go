@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/training"
 	"tributary/job"
 	"tributary/job/jobfile"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/sitelink"
 	"tributary/watch"
 )

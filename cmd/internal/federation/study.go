@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 

@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/plan"

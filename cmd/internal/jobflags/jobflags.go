@@ -16,7 +16,7 @@ import (
 	"text/tabwriter"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/job/jobfile"

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 

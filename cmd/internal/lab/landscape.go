@@ -18,7 +18,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/job"
 	"tributary/search"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/rng"
 	"tributary/job"
 	"tributary/job/jobfile"

@@ -13,7 +13,7 @@ import (
 
 	"tributary/aggregate/solve"
 	"tributary/cmd/internal/bench/stats"
-	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/up"
 	"tributary/sim/local"
 	"tributary/worker"

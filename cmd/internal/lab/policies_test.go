@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/tier"
 	"tributary/layout"
 	"tributary/objective"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/local/proc"
 	"tributary/search"
 	"tributary/sim/trial"
 	"tributary/worker"

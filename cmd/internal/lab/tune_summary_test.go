@@ -9,7 +9,7 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job/jobfile"
 )
 

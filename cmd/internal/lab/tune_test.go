@@ -12,7 +12,7 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/tier"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/serve"
 	"tributary/comm/broker"
 	"tributary/comm/credentials"

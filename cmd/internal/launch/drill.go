@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // drill is the launcher's side of --drill. The scripts kill themselves and compare their gradients, and report through

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/recovery"
 	"tributary/cmd/internal/training"
 	"tributary/cmd/internal/web"

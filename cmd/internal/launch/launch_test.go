@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/protocol"
 	"tributary/watch"
 )

@@ -9,7 +9,7 @@ import (
 
 	"tributary/cluster"
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/recovery"
 	"tributary/cmd/internal/web"

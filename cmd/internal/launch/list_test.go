@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 )
 
 // inRun calls test with a run whose machines have trained past a checkpoint.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/internal/tier"

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/rundir"
 	"tributary/internal/tier"
 	"tributary/watch"
 )

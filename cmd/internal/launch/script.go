@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // command returns the program and arguments that run the script.

@@ -10,8 +10,8 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/proc"
 )
 
 // watcherOf returns a watcher without a cluster, and its output.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )
 

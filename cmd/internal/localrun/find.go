@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
 	"tributary/internal/shell"
 	"tributary/watch"

@@ -15,7 +15,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // Run is the folder of a run.

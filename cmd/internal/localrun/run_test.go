@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 func noError(t *testing.T, err error) {

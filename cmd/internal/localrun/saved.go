@@ -13,7 +13,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/node/metrics"
 	"tributary/cluster/restore"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"

@@ -12,8 +12,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/checkpoint"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
-	"tributary/cmd/internal/rundir"
 	"tributary/comm/broker"
 	"tributary/internal/runstore"
 )

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/export"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/ledger"
 )
 

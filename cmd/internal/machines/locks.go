@@ -10,7 +10,7 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // Locks keeps a second launcher of a place, and any run without a list, out of a folder.

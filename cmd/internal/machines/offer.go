@@ -10,8 +10,8 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/export"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 

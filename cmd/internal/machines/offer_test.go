@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/job"
 	"tributary/ledger"
 )

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strconv"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/measure"
 	"tributary/worker"

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/worker"

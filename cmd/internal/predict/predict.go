@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/worker"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/up"
 	"tributary/job"
 	"tributary/worker"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/up"
 	"tributary/measure"
 	"tributary/worker"

@@ -14,9 +14,9 @@ import (
 	"tributary/cluster"
 	"tributary/cluster/authority"
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 	"tributary/ledger"
 )

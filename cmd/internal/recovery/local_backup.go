@@ -15,10 +15,10 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/rundir"
 	"tributary/measure"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/internal/wake"

@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/localrun"
 	"tributary/job"
 	"tributary/ledger"

@@ -12,7 +12,7 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/job"

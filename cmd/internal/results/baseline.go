@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/measure"
 	"tributary/train"
 	"tributary/worker"

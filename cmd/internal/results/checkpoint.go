@@ -6,8 +6,8 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/worker"
 )
 

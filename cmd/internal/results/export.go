@@ -11,7 +11,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/client"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"

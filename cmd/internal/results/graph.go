@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strconv"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/worker"
 )

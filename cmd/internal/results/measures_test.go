@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/measure"
 )
 

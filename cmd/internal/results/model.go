@@ -10,7 +10,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/job/plan"
 	"tributary/measure"

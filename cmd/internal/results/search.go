@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/internal/shell"
 	"tributary/job"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/trials"
+	"tributary/cmd/internal/local/trials"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/search"

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/search"
 )
 

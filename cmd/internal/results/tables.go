@@ -9,7 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job/plan"
 	"tributary/table"
 )

@@ -11,8 +11,8 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/results"
-	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/up"
 )
 

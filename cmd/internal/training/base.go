@@ -8,7 +8,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/job"
 	"tributary/job/jobfile"
 )

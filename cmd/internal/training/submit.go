@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"

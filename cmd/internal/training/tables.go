@@ -11,7 +11,7 @@ import (
 	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/local/export"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/table"

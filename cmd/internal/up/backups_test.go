@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )
 

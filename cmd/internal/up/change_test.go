@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // A run resumes from its checkpoint with other settings. Settings that only concern its operation leave the result

@@ -11,10 +11,10 @@ import (
 
 	"tributary/cluster"
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/proc"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
+	"tributary/cmd/internal/local/trials"
 	"tributary/cmd/internal/serve"
-	"tributary/cmd/internal/trials"
 	"tributary/job/plan"
 	"tributary/worker"
 )

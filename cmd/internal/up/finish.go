@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/checkpoint"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/results"
-	"tributary/cmd/internal/rundir"
 	"tributary/curves"
 	"tributary/measure"
 	"tributary/watch"

@@ -10,8 +10,8 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/proc"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // writeFiles writes files below the working directory, given as pairs of name and text.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/results"
-	"tributary/cmd/internal/rundir"
 	"tributary/curves"
 	"tributary/job"
 )

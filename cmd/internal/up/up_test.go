@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/proc"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 

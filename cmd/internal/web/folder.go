@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"tributary/cmd/internal/export"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/shell"
 	"tributary/job/jobfile"
 	"tributary/watch"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )
 

@@ -6,7 +6,7 @@ import (
 	"path"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // launchedJob is a job in a folder of `tributary run`. Its curves are in the folder of the server that coordinated it.

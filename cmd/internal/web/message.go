@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/measure"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/measure"
 	"tributary/privacy"
 	"tributary/watch"

@@ -1,7 +1,7 @@
 package web
 
 import (
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/measure"
 	"tributary/watch"
 )

@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/watch"

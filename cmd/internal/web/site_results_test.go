@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 // A viewer gets the table when it has changed, and the table forgets the rounds that a resume has undone.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/fedopt"
 	"tributary/job/jobfile"
 	"tributary/measure"

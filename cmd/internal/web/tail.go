@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/measure"
 	"tributary/watch"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/web"
 	"tributary/internal/guard"
 	"tributary/internal/shell"

@@ -17,8 +17,8 @@ import (
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/proc"
-	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/local/proc"
 	"tributary/job"
 	"tributary/search"
 	"tributary/worker"
