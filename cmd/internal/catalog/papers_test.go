@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"tributary/aggregate"
+	"tributary/cmd/internal/bridge/losses"
 	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/losses"
 	"tributary/dataset"
 	"tributary/estimate"
 	"tributary/fedopt"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"tributary/cmd/internal/losses"
+	"tributary/cmd/internal/bridge/losses"
 	"tributary/objective"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strconv"
 
-	"tributary/cmd/internal/training"
+	"tributary/cmd/internal/bridge/training"
 )
 
 // hostAccess holds the flags with which a script's child has reached its cluster. A script may name another cluster, or

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"os"
 
-	"tributary/cmd/internal/training"
+	"tributary/cmd/internal/bridge/training"
 )
 
 // Log is a group of flags about logging.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"tributary/cmd/internal/losses"
+	"tributary/cmd/internal/bridge/losses"
 )
 
 // WorkerLoss is the command `worker loss`. A program in another language starts it as a child to evaluate objectives.

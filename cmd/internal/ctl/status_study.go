@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/sitelink"
 	"tributary/watch"
 )
 

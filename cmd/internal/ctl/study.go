@@ -7,12 +7,12 @@ import (
 	"fmt"
 
 	"tributary/cluster/admin"
+	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/results"
-	"tributary/cmd/internal/sitelink"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/watch"

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/training"
 	"tributary/internal/shell"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
 	"tributary/internal/wake"
 )

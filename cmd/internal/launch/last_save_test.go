@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 )
 
 // inLastSave calls test when the leader of a finished job has begun to save. processes has the -n of each machine.

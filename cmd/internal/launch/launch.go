@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/recovery"
-	"tributary/cmd/internal/training"
 	"tributary/cmd/internal/web"
 	"tributary/cmd/internal/webcmd"
 	"tributary/internal/shell"

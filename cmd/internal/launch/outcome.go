@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/training"
+	"tributary/cmd/internal/bridge/training"
 )
 
 // scriptEnd is how one copy of the script has ended, after its restarts.

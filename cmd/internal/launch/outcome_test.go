@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 )
 
 func TestFailureOf(t *testing.T) {

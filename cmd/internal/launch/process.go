@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/machines"
 	"tributary/internal/wake"
 )

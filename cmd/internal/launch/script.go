@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/rundir"
 )
 

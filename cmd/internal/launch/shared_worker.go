@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/cmd/internal/training"
+	"tributary/cmd/internal/bridge/training"
 )
 
 // shareWorkers lets the scripts of --machines share one worker for each job. It returns their environment, and a

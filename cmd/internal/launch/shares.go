@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 )
 
 // declineLimit is how long scripts decline more ranks than their share before they try them again.

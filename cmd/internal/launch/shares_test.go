@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/watch"
 )
 

@@ -14,11 +14,11 @@ import (
 	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/serve"
-	"tributary/cmd/internal/training"
 	"tributary/comm/broker"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/follow"
 	"tributary/internal/wake"
 	"tributary/watch"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
 )

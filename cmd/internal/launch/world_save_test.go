@@ -9,8 +9,8 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/attach"
-	"tributary/cmd/internal/training"
+	"tributary/cmd/internal/bridge/attach"
+	"tributary/cmd/internal/bridge/training"
 	"tributary/comm"
 )
 

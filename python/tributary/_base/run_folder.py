@@ -26,6 +26,6 @@ def is_first_time(*key: object) -> bool:
 
 
 def tell_launcher(event: str, job: str) -> None:
-    """Appends an event to this process's journal, which cmd/internal/attach/journal.go describes."""
+    """Appends an event to this process's journal, which cmd/internal/bridge/attach/journal.go describes."""
     with contextlib.suppress(KeyError, OSError), open(os.environ["TRIBUTARY_RUN_JOURNAL"], "a") as journal:
         journal.write(json.dumps({"event": event, "job": job}) + "\n")

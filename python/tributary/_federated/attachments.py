@@ -2,7 +2,7 @@
 
 A call's attachment has the entries that the hooks add to it, such as bulk values. A reply's attachment has the result
 for the hook `aggregate`. Both are encodings of `plain_values`, in the memory that the Go worker shares
-(cmd/internal/federation/site_parcels.go).
+(cmd/internal/bridge/federation/site_parcels.go).
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Passes parameters through the lanes of a simulation or a site (cmd/internal/federation/lanes.go)."""
+"""Passes parameters through the lanes of a simulation or a site (cmd/internal/bridge/federation/lanes.go)."""
 
 import sys
 from typing import Any, Optional

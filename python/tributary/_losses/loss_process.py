@@ -17,7 +17,7 @@ import numpy as np
 from ..errors import Invalid, Lost, TributaryError
 from ..worker import program
 
-MAX_NUMBERS = 1 << 27  # in one request; the same as in cmd/internal/losses/serve.go
+MAX_NUMBERS = 1 << 27  # in one request; the same as in cmd/internal/bridge/losses/serve.go
 
 Matrices = Sequence[tuple[str, np.ndarray]]
 

@@ -1,0 +1,205 @@
+package training
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/bridge/attach"
+	"tributary/comm"
+	"tributary/job"
+)
+
+// These suffixes of [admin.DataKey] name the keys of a job's experiment, and of the arguments that 0.3.0 stores.
+const (
+	experimentKey = ".experiment"
+	argumentsKey  = ".arguments"
+)
+
+// readExperiment returns the job's experiment, or nil if it has none, and the revision of its key.
+func readExperiment(ctx context.Context, auth authority.Authority, rec *job.Record) (*experiment, uint64, error) {
+	e := &experiment{}
+	stored, err := auth.Get(ctx, admin.DataKey(rec)+experimentKey)
+	if err == nil {
+		return e, stored.Revision, json.Unmarshal(stored.Value, e)
+	}
+	if errors.Is(err, authority.ErrNotFound) {
+		stored, err = auth.Get(ctx, admin.DataKey(rec)+argumentsKey)
+	}
+	if errors.Is(err, authority.ErrNotFound) {
+		return nil, 0, nil
+	} else if err != nil {
+		return nil, 0, err
+	}
+	e.released = true
+	return e, 0, json.Unmarshal(stored.Value, &e.Options)
+}
+
+// isFirstOfTask reports whether the script has the options with which its task first came to the job in this launch,
+// and stores them if the task is new. Each task has its own key, so that the tasks of a large launch do not conflict.
+func isFirstOfTask(ctx context.Context, auth authority.Authority, rec *job.Record, given *script) (bool, error) {
+	key := fmt.Sprintf("%s%s.task-%x", admin.DataKey(rec), experimentKey, given.Task)
+	own := optionsDigest(significant(given.Options))
+	for {
+		stored, err := auth.Get(ctx, key)
+		if err != nil && !errors.Is(err, authority.ErrNotFound) {
+			return false, err
+		}
+		if digest, launch, _ := strings.Cut(string(stored.Value), " "); launch == given.Launch {
+			return digest == own || digest == optionsDigest(given.Options), nil // Earlier releases stored the latter.
+		}
+		_, err = auth.CAS(ctx, authority.Op{Key: key, Value: []byte(own + " " + given.Launch), Expect: stored.Revision})
+		if !errors.Is(err, authority.ErrConflict) {
+			return true, err
+		}
+	}
+}
+
+// checkExperiment refuses a script with other options while another launch trains the job. With enter, it also makes
+// the script part of the job's experiment. Other errors only cause a warning, because training needs no store.
+func (m *membership) checkExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
+	if given == nil || m.WorkerFile != nil || m.script != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.Patience+launchQuestions*launchPatience)
+	defer cancel()
+	err := m.tryExperiment(ctx, rec, given, enter)
+	for errors.Is(err, authority.ErrConflict) {
+		err = m.tryExperiment(ctx, rec, given, enter)
+	}
+	if errors.Is(err, attach.ErrUsage) {
+		return err
+	}
+	if err != nil && enter {
+		m.Conn.Warn(fmt.Sprintf("job %q: the script's arguments were not compared with the stored ones: %v", rec.Name, err))
+	}
+	return nil
+}
+
+// tryExperiment makes one attempt for [membership.checkExperiment].
+func (m *membership) tryExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
+	auth, err := m.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	e, revision, err := readExperiment(ctx, auth, rec)
+	if err != nil {
+		return err
+	}
+	difference, together := e.difference(given), false
+	if e.hasSibling(given) {
+		difference = ""
+		if _, err := isFirstOfTask(ctx, auth, rec, given); err != nil {
+			return err
+		}
+	}
+	if difference != "" {
+		var launch string
+		launch, together = m.liveLaunch(ctx, rec, e)
+		if conflict := e.conflict(given); conflict != "" && together && launch != given.Launch {
+			return attach.ErrUsage.Errorf("job %q is being trained by another launch with other arguments: %s; %s",
+				rec.Name, given.runningAdvice(), conflict)
+		}
+	}
+	if !enter {
+		return nil
+	}
+	next := e.after(given, together)
+	if next != nil && m.worker != nil {
+		// A worker can join a job that has ended. It trains nothing there, so the job keeps its experiment.
+		status, err := admin.StatusOf(ctx, comm.Raw(m.Control), rec)
+		for err != nil && ctx.Err() == nil { // The job may be changing its coordinator.
+			admin.Sleep(ctx, 100*time.Millisecond)
+			status, err = admin.StatusOf(ctx, comm.Raw(m.Control), rec)
+		}
+		if err != nil || status.Ended() {
+			return err
+		}
+	}
+	if err := m.enterExperiment(ctx, auth, rec, given, next, revision); err != nil {
+		return err
+	}
+	if together && e.conflict(given) != "" {
+		m.Conn.Warn(fmt.Sprintf("job %q has live workers with other arguments, and this process trains the same model: %s; %s",
+			rec.Name, given.runningAdvice(), difference))
+	} else if difference != "" {
+		m.Conn.Warn(fmt.Sprintf("job %q continues with other arguments: %s", rec.Name, difference))
+	}
+	return nil
+}
+
+// enterExperiment starts to answer with the script's launch, and then stores next unless it is nil. In this order, a
+// process that reads the experiment also finds its script alive.
+func (m *membership) enterExperiment(ctx context.Context, auth authority.Authority, rec *job.Record, given *script,
+	next *experiment, revision uint64) error {
+	nc := comm.Raw(m.Control)
+	sub, err := nc.Subscribe(launchSubject(rec), func(msg *nats.Msg) {
+		_ = msg.Respond([]byte(given.Launch)) // Without an answer, the asking process goes by the stored launch.
+	})
+	if err != nil {
+		return err
+	}
+	if err = nc.FlushWithContext(ctx); err == nil && next != nil {
+		value, _ := json.Marshal(next) // Strings always encode.
+		_, err = auth.CAS(ctx, authority.Op{Key: admin.DataKey(rec) + experimentKey, Value: value, Expect: revision})
+	}
+	if err != nil {
+		return errors.Join(err, sub.Unsubscribe())
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.script = given
+	m.answers = sub
+	return nil
+}
+
+type argumentsRequest struct {
+	Name      string          `json:"name"`      // of the job
+	Arguments json.RawMessage `json:"arguments"` // a JSON list with the command-line arguments of a training script
+}
+
+type argumentsReply struct {
+	Arguments json.RawMessage `json:"arguments,omitempty"`
+	Denied    bool            `json:"denied,omitempty"`
+}
+
+// swapArguments returns the stored arguments of the last script that trained the job (older jobs have none), and stores
+// the request's arguments, if any. If a worker's credentials bar this process from the store, it only sets Denied.
+// Only the Python package of release 0.3.0 sends this request.
+func (j *jobs) swapArguments(ctx context.Context, q *argumentsRequest) (r argumentsReply, err error) {
+	if r.Denied = j.WorkerFile != nil; r.Denied {
+		return r, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, j.Patience)
+	defer cancel()
+	auth, err := j.Authority(ctx)
+	if err != nil {
+		return r, err
+	}
+	rec, err := admin.Job(ctx, auth, q.Name)
+	if err != nil {
+		return r, err
+	}
+	key := admin.DataKey(rec) + argumentsKey
+	stored, err := auth.Get(ctx, key)
+	if errors.Is(err, authority.ErrNotFound) {
+		err = nil
+	}
+	if r.Arguments = stored.Value; err == nil && q.Arguments != nil && !bytes.Equal(q.Arguments, stored.Value) {
+		_, err = auth.CAS(ctx, authority.Op{Key: key, Value: q.Arguments, Expect: stored.Revision})
+	}
+	if errors.Is(err, authority.ErrConflict) { // Another process stored its arguments first, and will warn of changes.
+		return argumentsReply{}, nil
+	} else if err != nil {
+		return r, fmt.Errorf("job %q: compare the script's arguments with the stored ones: %w", q.Name, err)
+	}
+	return r, nil
+}

@@ -1,0 +1,48 @@
+package training
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/bridge/attach"
+	"tributary/comm"
+)
+
+type finishRequest struct {
+	Step uint64 `json:"step"`
+}
+
+// finish asks the joined job to finish after q.Step updates. It replies with the step at which the job will end, or
+// with 0 if the parent has to pull first, as after a rollback.
+func (l *loop) finish(ctx context.Context, q *finishRequest) (*work, error) {
+	for !l.Journal.Folder().IsLeaving() {
+		limited, cancel := context.WithTimeout(ctx, l.Patience)
+		err := admin.Command(limited, comm.Raw(l.Control), l.record, "finish", strconv.FormatUint(q.Step, 10), nil)
+		cancel()
+		limited, cancel = context.WithTimeout(ctx, time.Second) // On timeout, resend: the coordinator may be new.
+		at, waitErr := l.steps.AwaitEnd(limited)
+		cancel()
+		if waitErr == nil {
+			return &work{Step: at}, nil
+		}
+		if err != nil || ctx.Err() != nil || !errors.Is(waitErr, context.DeadlineExceeded) {
+			return nil, cmp.Or(err, waitErr)
+		}
+	}
+	return l.finishWhileLeaving(ctx)
+}
+
+// finishWhileLeaving answers a script that asks to finish while its launcher leaves. Scripts do so when they handle
+// SIGTERM, and that is no early stopping. So the script only leaves, unless the job ends anyway.
+func (l *loop) finishWhileLeaving(ctx context.Context) (*work, error) {
+	ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if at, err := l.steps.AwaitEnd(ctx); err == nil {
+		return &work{Step: at}, nil
+	}
+	return nil, attach.ErrLeaving.Errorf("job %q is not finished: this process only leaves it, because its launcher is ending", l.record.Name)
+}
