@@ -40,7 +40,7 @@ def _commit() -> str:
 
 def _stamp() -> str:
     """Linker flags with which --version names the release and the commit, as in the Makefile."""
-    return f"-X tributary/cmd/internal/cli.release={wheel.VERSION} -X tributary/cmd/internal/cli.builtFrom={_commit()}"
+    return f"-X tributary/cmd/internal/frontend/cli.release={wheel.VERSION} -X tributary/cmd/internal/frontend/cli.builtFrom={_commit()}"
 
 
 def _worker(folder: str) -> str:

@@ -9,7 +9,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/internal/pagetest"
 	"tributary/internal/shell"
 )

@@ -12,7 +12,7 @@ import (
 
 	"tributary/cluster/prom"
 	"tributary/cmd/internal/ctl"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/job/plan"
 	"tributary/worker"
 )

@@ -4,7 +4,7 @@ package main
 import (
 	"os"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	_ "tributary/cmd/internal/local/workbook" // lets data files be Excel workbooks
 )
 

@@ -22,8 +22,8 @@ import (
 
 	"tributary/cluster"
 	"tributary/cmd/internal/bench/compare"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/proc"
 	"tributary/comm/keys"
 	"tributary/job"

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"text/tabwriter"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/results"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/worker"

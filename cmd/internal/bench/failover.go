@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/bench/stats"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/job"
 )
 

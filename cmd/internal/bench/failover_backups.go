@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/curves"
 	"tributary/watch"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/watch"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tributary/client"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/internal/rng"
 	"tributary/worker"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/job/plan"
 	"tributary/objective"
 	"tributary/worker"

@@ -15,7 +15,7 @@ import (
 
 	"tributary/aggregate"
 	"tributary/cmd/internal/bridge/losses"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/dataset"
 	"tributary/estimate"
 	"tributary/fedopt"

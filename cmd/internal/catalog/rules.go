@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 
 	"tributary/aggregate"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"

@@ -9,9 +9,9 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/localrun"
 	"tributary/job"
 	"tributary/job/plan"

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/localrun"
 	"tributary/watch"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/localrun"
 	"tributary/watch"

@@ -10,8 +10,8 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/localrun"
 	"tributary/internal/shell"
 	"tributary/job/plan"

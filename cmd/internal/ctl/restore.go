@@ -11,8 +11,8 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/localrun"
 	"tributary/watch"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/localrun"
 	"tributary/internal/shell"
 )

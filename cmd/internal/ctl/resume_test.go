@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/job"
 )
 

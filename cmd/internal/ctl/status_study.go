@@ -14,7 +14,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/sitelink"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/localrun"
 	"tributary/job"
 	"tributary/watch"

@@ -16,7 +16,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/credentials"
 	"tributary/comm/direct"

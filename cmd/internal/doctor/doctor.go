@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/credentials"
 	"tributary/internal/dialer"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/internal/quota/quotatest"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"

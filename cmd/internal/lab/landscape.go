@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/job"

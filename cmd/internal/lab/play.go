@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/rng"
 	"tributary/job"

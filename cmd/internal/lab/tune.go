@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/jobflags"
-	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/up"
 	"tributary/job"
 	"tributary/job/jobfile"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/proc"
 	"tributary/search"
 	"tributary/sim/trial"

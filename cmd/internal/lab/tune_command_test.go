@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 // tuneScript tunes a shell script by grid, and returns what the command printed.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job/jobfile"
 )

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/serve"
 	"tributary/comm/broker"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 // A folder keeps the kind of access that it began with, whatever the flags of later runs are.

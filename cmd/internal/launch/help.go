@@ -1,6 +1,6 @@
 package launch
 
-import "tributary/cmd/internal/cli"
+import "tributary/cmd/internal/frontend/cli"
 
 // FlagGroups returns the headings of the command's help.
 func (*Cmd) FlagGroups() []cli.FlagGroup {

@@ -11,8 +11,8 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/follow"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/localrun"
 	"tributary/job"
 	"tributary/ledger"

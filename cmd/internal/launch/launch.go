@@ -17,12 +17,12 @@ import (
 	"time"
 
 	"tributary/cmd/internal/bridge/training"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/web"
+	"tributary/cmd/internal/frontend/webcmd"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/recovery"
-	"tributary/cmd/internal/web"
-	"tributary/cmd/internal/webcmd"
 	"tributary/internal/shell"
 )
 

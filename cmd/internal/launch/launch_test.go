@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/protocol"
 	"tributary/watch"

@@ -9,11 +9,11 @@ import (
 
 	"tributary/cluster"
 	"tributary/cluster/prom"
+	"tributary/cmd/internal/frontend/web"
+	"tributary/cmd/internal/frontend/webcmd"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/recovery"
-	"tributary/cmd/internal/web"
-	"tributary/cmd/internal/webcmd"
 	"tributary/job"
 	"tributary/watch"
 )

@@ -6,8 +6,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/recovery"
 	"tributary/job"
 	"tributary/watch"

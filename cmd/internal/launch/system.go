@@ -15,10 +15,10 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/training"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/machines"
-	"tributary/cmd/internal/serve"
 	"tributary/comm/broker"
 )
 

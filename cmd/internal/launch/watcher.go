@@ -14,7 +14,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/internal/wake"
 	"tributary/watch"
 )

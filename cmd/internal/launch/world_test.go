@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/internal/bubble"
 	"tributary/internal/wake"
 )

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/export"
 	"tributary/job"
 )

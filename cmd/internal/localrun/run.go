@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/job"

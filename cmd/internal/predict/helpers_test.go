@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/up"
 	"tributary/worker"
 )

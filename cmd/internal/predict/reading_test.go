@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/up"
 	"tributary/job"

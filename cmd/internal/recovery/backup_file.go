@@ -14,7 +14,7 @@ import (
 	"tributary/cluster"
 	"tributary/cluster/authority"
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/machines"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/restore"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/machines"
 	"tributary/job"
 	"tributary/ledger"

@@ -15,7 +15,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/node/metrics"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/machines"

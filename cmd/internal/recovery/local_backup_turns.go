@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/machines"
 	"tributary/internal/wake"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/job"

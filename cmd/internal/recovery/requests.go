@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/internal/shell"

@@ -10,7 +10,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/restore"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/machines"
 	"tributary/job/plan"

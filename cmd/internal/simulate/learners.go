@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/curves"
 	"tributary/job"
 	"tributary/job/plan"

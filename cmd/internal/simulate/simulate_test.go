@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/up"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/watch"
 )

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"tributary/cluster"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
-	"tributary/cmd/internal/serve"
 	"tributary/job/plan"
 	"tributary/worker"
 )

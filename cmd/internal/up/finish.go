@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/checkpoint"
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/results"
 	"tributary/curves"
 	"tributary/measure"
 	"tributary/watch"

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/results"
 	"tributary/curves"
 	"tributary/measure"
 	"tributary/objective"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"path/filepath"
 
-	"tributary/cmd/internal/web"
-	"tributary/cmd/internal/webcmd"
+	"tributary/cmd/internal/frontend/web"
+	"tributary/cmd/internal/frontend/webcmd"
 	"tributary/internal/shell"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
 )
 

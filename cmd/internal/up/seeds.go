@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/results"
 	"tributary/curves"
 	"tributary/job"
 )

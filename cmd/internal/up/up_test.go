@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"

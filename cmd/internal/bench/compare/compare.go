@@ -15,8 +15,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"

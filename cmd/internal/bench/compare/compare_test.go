@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 )
 
 // The comparisons of docs/reference/federated-results.md describe valid jobs.

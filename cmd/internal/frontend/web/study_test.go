@@ -328,7 +328,7 @@ func TestFileCache(t *testing.T) {
 
 // The run folders of earlier releases appear with their fields.
 func TestFieldsOfEarlierReleases(t *testing.T) {
-	archives, _ := filepath.Glob("../../../testdata/released/*.tar.gz")
+	archives, _ := filepath.Glob("../../../../testdata/released/*.tar.gz")
 	found := 0
 	for _, name := range archives {
 		packed, err := os.ReadFile(name)

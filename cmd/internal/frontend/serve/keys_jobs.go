@@ -13,7 +13,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/keys"
 	"tributary/job"
 	"tributary/ledger"

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 	"tributary/job"

@@ -10,7 +10,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/wire"
 	"tributary/job"

@@ -9,7 +9,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/watch"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/client"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/job/plan"

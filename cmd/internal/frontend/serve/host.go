@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/direct"

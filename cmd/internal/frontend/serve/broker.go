@@ -9,7 +9,7 @@ import (
 
 	"tributary/cluster/gossip"
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 // BrokerCmd is the command `broker`, which runs a NATS broker without a parameter server.

@@ -11,7 +11,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/export"
 	"tributary/internal/shell"
 	"tributary/job"

@@ -1,7 +1,7 @@
 package serve
 
 import (
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 // HealthCmd is the command `health`, a readiness probe for containers and service managers.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
 	"tributary/internal/shell"

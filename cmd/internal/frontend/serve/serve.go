@@ -22,7 +22,7 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cluster/node"
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
 	"tributary/job"

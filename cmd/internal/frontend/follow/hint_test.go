@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/keys"
 	"tributary/job"
 	"tributary/watch"

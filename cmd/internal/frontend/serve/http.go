@@ -15,7 +15,7 @@ import (
 
 	"tributary/cluster"
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 	"tributary/internal/guard"
 )

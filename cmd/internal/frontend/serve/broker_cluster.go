@@ -12,7 +12,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/gossip"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 )
 

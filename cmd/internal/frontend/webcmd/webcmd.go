@@ -15,9 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/web"
 	"tributary/internal/guard"
 	"tributary/internal/shell"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 func TestEndpoints(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/frontend/cli"
 )
 
 // ClusterFlags are the flags of a command that sends requests to a cluster: the broker's address and a timeout. A

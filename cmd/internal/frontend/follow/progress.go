@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/term"
 
-	"tributary/cmd/internal/cli"
-	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/protocol"
