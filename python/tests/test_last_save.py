@@ -1,4 +1,4 @@
-"""A run ends when its last save has succeeded. cmd/internal/launch has further cases in virtual time."""
+"""A run ends when its last save has succeeded. cmd/internal/launcher/launch has further cases in virtual time."""
 
 import importlib.util
 import os

@@ -11,9 +11,9 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/localrun"
 )
 
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.

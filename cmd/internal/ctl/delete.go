@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 )
 
 // confirmFlags holds the flags of a command that asks for confirmation before it changes a cluster.

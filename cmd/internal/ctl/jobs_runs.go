@@ -10,7 +10,7 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/watch"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/cmd/internal/localrun"
 	"tributary/watch"
 )
 

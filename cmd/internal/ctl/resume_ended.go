@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/internal/shell"
 )
 

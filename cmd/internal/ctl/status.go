@@ -16,7 +16,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/measure"

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"text/tabwriter"
 
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/watch"
 )
 

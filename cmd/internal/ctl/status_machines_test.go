@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cmd/internal/localrun"
-	"tributary/cmd/internal/machines"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/launcher/machines"
 	"tributary/watch"
 )
 

@@ -7,7 +7,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/cmd/internal/localrun"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/job"
 	"tributary/watch"
 )

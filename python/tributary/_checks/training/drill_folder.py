@@ -1,6 +1,6 @@
 """The folder through which the processes of `tributary run --drill` and their launcher report to each other.
 
-It is empty when the run begins. The launcher's side is cmd/internal/launch/drill.go.
+It is empty when the run begins. The launcher's side is cmd/internal/launcher/launch/drill.go.
 
     JOB.joined                 A process has checked the drill's steps against the job.
     JOB.STEP.killed-INDEX      The launcher's process INDEX has been killed at the step.

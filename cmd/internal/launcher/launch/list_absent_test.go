@@ -1,0 +1,76 @@
+package launch
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/tier"
+)
+
+// files returns the paths in the job's folders on the present machines that match a pattern.
+func (w *world) files(pattern string) (paths []string) {
+	for place, m := range w.machines {
+		if m.runs() {
+			found, _ := filepath.Glob(filepath.Join(machines.Folder{Dir: m.dir, Place: place}.Job(jobName), pattern))
+			paths = append(paths, found...)
+		}
+	}
+	return paths
+}
+
+// loseWithOnlyParts trains to step 40, and cuts the power of c, which alone has a part of the checkpoints.
+func (w *world) loseWithOnlyParts() (backup uint64) {
+	w.await("step 41", func() bool { return w.reached.Load() == 41 && w.history().Step() == 40 })
+	w.allowRestore(w.machines[:2]...)
+	w.cut(w.machines[2])
+	for _, path := range w.files("gen-*.shard-0.db") {
+		w.check(os.Remove(path))
+	}
+	w.stands(w.machines[1])
+	return w.floor.Load()
+}
+
+func TestRestoreWithoutTheAbsent(t *testing.T) {
+	inRun(t, 3, true, func(w *world) {
+		backup := w.loseWithOnlyParts()
+		cost := fmt.Sprintf("Replacing c takes the job back to step %d, which costs %d more steps", backup, 40-backup)
+		if wait := absenceOn(w.machines[1]).Jobs[jobName].Wait; !strings.HasPrefix(wait.Text, "c, which") || !strings.Contains(wait.Hint, cost) {
+			w.Errorf("the job waits for %+v", wait)
+		}
+		if time.Sleep(time.Duration(40-backup) * stepTime); w.machines[0].hasSaid("the run cannot continue") {
+			w.Error("the launchers have not waited as long as the lost steps took")
+		}
+		if time.Sleep(25 * time.Second); w.history().State.RestoredAt == 0 {
+			w.Error("the launchers wait a second time")
+		}
+		w.continueWithout(w.machines[2])
+		w.await("the later parts", func() bool { return w.files("left-behind/gen-*-40.shard-1.db") != nil })
+		w.rejoin()
+
+		w.allowRollback() // Now only the machine that has the old history keeps its disk.
+		w.await("a backup of the new history", func() bool { return w.backupStep(w.machines[2]) > 0 })
+		for _, m := range w.machines[:2] {
+			w.kill(m, false)
+			w.replaceDisk(m)
+		}
+		if w.recoverUnderScheduler(); w.reached.Load() >= 40 {
+			w.Errorf("the old history is back, at step %d", w.reached.Load())
+		}
+	})
+}
+
+func TestJobWaitsForTheAbsentWithoutUntilFinished(t *testing.T) {
+	tier.Long(t)
+	inRun(t, 3, false, func(w *world) {
+		w.loseWithOnlyParts()
+		w.floor.Store(40)
+		time.Sleep(90 * time.Second)
+		w.says(w.machines[0], `job "fit" stands, and needs c`)
+		w.rejoin()
+	})
+}

@@ -1,0 +1,148 @@
+package machines
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"tributary/cmd/internal/launcher/localrun"
+)
+
+// Plan is what the launchers agree on before they start their brokers.
+type Plan struct {
+	Run   int64 `json:"run"`   // identifies the run; it changes when the run starts over
+	Store int64 `json:"store"` // identifies the brokers' store; it rises when the brokers start with empty folders
+	Size  int   `json:"size"`  // the length of the list
+	// Brokers is the number of brokers that hold the store. Release 0.8.0 left it out; see [Plan.BrokerCount].
+	Brokers int `json:"brokers,omitempty"`
+
+	Trainers int `json:"trainers"` // the number of machines that run scripts
+	Leader   int `json:"leader"`   // the place of the first of them
+	Ranks    int `json:"ranks"`    // the ranks of that machine
+
+	// Deletes lists the runs whose folders every launcher has agreed to delete.
+	Deletes []int64 `json:"deletes,omitempty"`
+	// Vacant lists the places whose machines lacked their folder when the store was emptied. Any machine that has the
+	// old folder of such a place takes it over.
+	Vacant []int `json:"vacant,omitempty"`
+}
+
+// TrainersStandBy reports whether the machines that only serve are enough to take all shards.
+func (p Plan) TrainersStandBy() bool { return p.Size >= 2*p.Trainers }
+
+// Holding describes what a machine has found in the run's folder.
+type Holding struct {
+	Plan        Plan    `json:",omitzero"` // the latest plan of any place in the folder
+	Runs        []int64 `json:",omitzero"` // the runs of all places in the folder
+	Own         bool    `json:",omitzero"` // The folder has this machine's place.
+	Store       bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
+	Term        int64   `json:",omitzero"` // the last term of this machine's place in the folder
+	StoppedTerm int64   `json:",omitzero"` // from the note of that place
+
+	// Requests lists the requests of `tributary resume --from` that wait for this start.
+	Requests []localrun.Request `json:",omitzero"`
+}
+
+// Decide returns the plan with which the machine starts, or nil if it has to wait. While patient is true, a run that
+// could resume with a majority still waits for all machines.
+func (m Machine) Decide(v View, patient bool) (*Plan, error) {
+	if v.Any(State.Ends) { // An earlier launch is about to end.
+		return nil, nil
+	}
+	brokers := v[:v.Brokers()]
+	if v[m.Place].Reached < len(brokers)-len(brokers.In(Absent)) {
+		return nil, nil
+	}
+	if running := v.First(State.hasPlan); running >= 0 {
+		return m.join(v, v[running].Plan)
+	}
+	plan, err := m.storedPlan(v)
+	if err != nil {
+		return nil, err
+	}
+	replicas := brokers.Where(func(s State) bool { return s.Holds.Store && s.Holds.Plan.Store == plan.Store })
+	resumes := !v[m.Place].Fresh && plan.Size == len(v) && len(replicas) >= v.Majority()
+	lacksBackup := v.Any(func(s State) bool { return s.From }) && !v.Any(func(s State) bool { return s.HasBackup })
+	trainers := v.Where(func(s State) bool { return s.Processes > 0 })
+	lacksTrainer := trainers == nil && v.Any(State.waitsToResume)
+	if v.Any(func(s State) bool { return s.Reached < len(brokers) }) {
+		if resumes && !patient && !lacksBackup && !lacksTrainer {
+			return &plan, nil
+		}
+		return nil, nil
+	}
+	switch {
+	case len(trainers) == 0:
+		return nil, errors.New("every machine has -n 0, so none would train")
+	case lacksBackup:
+		return nil, errors.New("no machine has the file that --from names")
+	case !resumes && m.Place > 0: // Only one machine may name a new store.
+		return nil, nil
+	case !resumes:
+		plan = plan.withNewStore(v)
+	}
+	plan.Trainers, plan.Leader, plan.Ranks = len(trainers), trainers[0], v[trainers[0]].Ranks
+	return &plan, nil
+}
+
+// join returns the plan with which others have started, unless their store is lost. The scripts of this machine might
+// then submit the job again. It waits if the others will return to the handshake by themselves.
+func (m Machine) join(v View, plan Plan) (*Plan, error) {
+	empty, waiting := v.lostStore(), v.In(Training, Serving)
+	switch {
+	case empty == nil || waiting == nil:
+		return &plan, nil
+	case v.Recovers():
+		return nil, nil
+	}
+	return nil, fmt.Errorf("the brokers' store was lost with the folder on %s: end the launcher on %s, "+
+		"and start the same command on all machines, which restores the job", m.List.Names(empty), m.List.Names(waiting))
+}
+
+// storedPlan returns the latest plan in the machines' folders, or an error if they disagree about what to do with it.
+func (m Machine) storedPlan(v View) (Plan, error) {
+	fresh := v.Where(func(s State) bool { return s.Fresh })
+	keep := v.Where(func(s State) bool { return !s.Fresh && s.Phase != Absent })
+	if len(fresh) > 0 && len(keep) > 0 {
+		return Plan{}, fmt.Errorf("--fresh was given on %s but not on %s, so nothing is deleted: give it on all machines or on none",
+			m.List.Names(fresh), m.List.Names(keep))
+	}
+	latest := 0
+	for place, s := range v {
+		if s.Holds.Plan.compare(v[latest].Holds.Plan) > 0 {
+			latest = place
+		}
+	}
+	plan := v[latest].Holds.Plan
+	foreign := v.Where(func(s State) bool { return !plan.covers(s.Holds.Plan.Run) })
+	if len(foreign) > 0 && len(fresh) == 0 {
+		return Plan{}, fmt.Errorf("the folder on %s has another run than the one on %s: move one of them away, or start over with --fresh",
+			m.List.Names(foreign), m.List[latest])
+	}
+	return plan, nil
+}
+
+// covers reports whether the plan says what to do with a folder of the given run. 0 stands for an empty folder.
+func (p Plan) covers(run int64) bool {
+	return run == 0 || run == p.Run || slices.Contains(p.Deletes, run)
+}
+
+// withNewStore returns the plan that follows p if all machines are present and their brokers start with empty folders.
+func (p Plan) withNewStore(v View) Plan {
+	next := Plan{Run: p.Run, Store: max(p.Store+1, v[0].Started), Size: len(v), Brokers: v.Brokers(), Deletes: p.Deletes}
+	if p.Run == 0 {
+		next.Run = next.Store
+		return next
+	}
+	next.Vacant = v.Where(func(s State) bool { return !s.Holds.Own })
+	if v[0].Fresh {
+		next.Run = next.Store
+		next.Deletes = nil
+		for _, s := range v {
+			next.Deletes = slices.Concat(next.Deletes, s.Holds.Runs)
+		}
+		slices.Sort(next.Deletes)
+		next.Deletes = slices.Compact(next.Deletes)
+	}
+	return next
+}

@@ -1,0 +1,162 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/wake"
+	"tributary/watch"
+)
+
+// sayAfter is how long a job stands before the console says so. Until then it may still continue from its fallback.
+const sayAfter = 15 * time.Second
+
+// Absences tells commands, the page, the metrics and the console which machines are absent, and what a job that stands
+// needs. It works without a broker, from the launchers' states and the folder.
+type Absences struct {
+	m      Machine
+	latest atomic.Pointer[localrun.Absence]
+
+	// Only the goroutine of Run uses these fields.
+	written *localrun.Absence
+	said    map[string]string // by job
+}
+
+// NewAbsences returns the Absences of a machine.
+func NewAbsences(m Machine) *Absences {
+	a := &Absences{m: m, said: map[string]string{}}
+	a.latest.Store(&localrun.Absence{})
+	return a
+}
+
+// Latest returns the latest report.
+func (a *Absences) Latest() localrun.Absence { return *a.latest.Load() }
+
+// Run renews the report every second until ctx ends.
+func (a *Absences) Run(ctx context.Context) {
+	path := filepath.Join(a.m.Folder.Launcher(), localrun.AbsenceFile)
+	for admin.Sleep(ctx, wake.Align(time.Second)) {
+		s := a.m.status()
+		own := s.View[a.m.Place]
+		if isNew := own.Term == 0 && (!own.Holds.Own || own.Fresh); isNew {
+			continue
+		}
+		report := a.describe(s)
+		a.latest.Store(report)
+		a.write(path, report)
+		a.say(report)
+	}
+	if a.written != nil {
+		_ = os.Remove(path) // It counts only while the launcher runs.
+	}
+}
+
+// write stores a report that has changed. After a failure, the next turn tries again.
+func (a *Absences) write(path string, report *localrun.Absence) {
+	if reflect.DeepEqual(report, a.written) {
+		return
+	}
+	if text, err := json.Marshal(report); err == nil && checkpoint.WriteFile(path, text) == nil {
+		a.written = report
+	}
+}
+
+func (a *Absences) say(report *localrun.Absence) {
+	if report.Jobs == nil || time.Since(report.Since) < sayAfter {
+		clear(a.said)
+		return
+	}
+	for name, j := range report.Jobs {
+		if line := j.Wait.Text + ". " + j.Wait.Hint; line != a.said[name] {
+			a.said[name] = line
+			a.m.Say("job %q stands, and needs %s", name, line)
+		}
+	}
+}
+
+func (a *Absences) describe(s machines.Status) *localrun.Absence {
+	v := s.View
+	report := &localrun.Absence{Machines: hostsAt(s, v.In(machines.Absent))}
+	if report.Machines == nil || v.Any(machines.State.Ends) || v.HasMajority() && !v.Any(lacksParts) {
+		return report
+	}
+	report.Jobs = map[string]localrun.Standing{}
+	if report.Since = a.Latest().Since; report.Since.IsZero() {
+		report.Since = time.Now()
+	}
+	for _, name := range a.m.Folder.Jobs() {
+		j, err := localrun.HistoryIn(a.m.Folder.Job(name))
+		if err != nil || j.State.Finished {
+			continue
+		}
+		if wait := a.waitOf(s, j); wait.Names != nil {
+			report.Jobs[name] = localrun.Standing{Wait: wait, Stopped: j.State.AtStop() && !j.State.Moving, Checkpoint: j.Step(),
+				Steps: j.Plan.Progress(j.Plan.Steps)}
+		}
+	}
+	return report
+}
+
+func hostsAt(s machines.Status, places []int) (hosts []string) {
+	for _, place := range places {
+		hosts = append(hosts, s.Hosts[place])
+	}
+	return hosts
+}
+
+// waitOf says which machines a job needs. It names none if the present machines are about to start the store.
+func (a *Absences) waitOf(s machines.Status, j *localrun.History) watch.Wait {
+	v := s.View
+	absent, brokers := v.In(machines.Absent), v[:v.Brokers()]
+	hasStore := func(s machines.State) bool { return s.Holds.Store || !s.In(machines.Absent, machines.Meeting) }
+	lacking, candidates := v.Majority()-len(brokers.Where(hasStore)), brokers.In(machines.Absent)
+	w := watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, absent), Hint: a.costOfReplacing(s, j)}
+	switch {
+	case v.HasMajority():
+		w.Kind = watch.ForCheckpoint
+		w.Text = fmt.Sprintf("%s, which may have the missing parts of the checkpoint at step %d", s.Hosts.Names(absent), j.Step())
+	case lacking <= 0:
+		return watch.Wait{}
+	case lacking > len(candidates):
+		w.Text = s.Hosts.Names(absent) + ", because the brokers' store is lost, and a new one needs all machines"
+	default:
+		w.Names = hostsAt(s, candidates)
+		w.Text = fmt.Sprintf("%d of the brokers on %s, without which the store has no majority", lacking, s.Hosts.Names(candidates))
+	}
+	return w
+}
+
+// costOfReplacing says how far a job goes back if new machines take the places of the absent ones.
+func (a *Absences) costOfReplacing(s machines.Status, j *localrun.History) string {
+	v, name := s.View, j.Record.Name
+	text := "Start the same command there. Replacing " + s.Hosts.Names(v.In(machines.Absent))
+	if !v.Recovers() {
+		text += " needs a new start of all launchers, and"
+	}
+	backup := latestOf(j, slices.Concat(v.LocalBackups(name), []machines.LocalBackup{a.m.describeLocalBackup(name)}))
+	switch setback := v.Setback(); {
+	case setback.Job == name:
+		text += fmt.Sprintf(" takes the job back to step %d, which costs %d more steps, or about %v.", setback.To, setback.From-setback.To, setback.Took)
+		if v.Recovers() {
+			text += fmt.Sprintf(" After a wait of %v, the job goes back by itself.", setback.Wait())
+		}
+		return text
+	case backup.Step >= j.Step() || a.m.Folder.IsShared(v):
+		return text + fmt.Sprintf(" costs no saved step: the job continues at step %d.", j.Step())
+	case backup.Job != "":
+		return text + fmt.Sprintf(" takes the job back at most to the local backup of step %d on %s, which costs %d more steps.",
+			backup.Step, backup.Host, j.Step()-backup.Step)
+	}
+	return text + " may lose the whole job, because no local backup is known here."
+}

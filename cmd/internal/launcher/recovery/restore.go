@@ -1,0 +1,257 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/restore"
+	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/launcher/machines"
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+// Restorer restores the jobs of a run from the latest checkpoints that the listed machines can read together. One
+// launcher of each launch uses it, before any script starts.
+type Restorer struct {
+	m        Machine
+	c        Cluster
+	file     *BackupFile
+	began    time.Time
+	restored map[string]*ledger.State // by job, the decisions before its restore
+}
+
+// NewRestorer returns a Restorer. It reads file only if the machine's state has [machines.State.HasBackup].
+func NewRestorer(m Machine, c Cluster, file *BackupFile) *Restorer {
+	return &Restorer{m: m, c: c, file: file, began: time.Now(), restored: map[string]*ledger.State{}}
+}
+
+// Restore restores the jobs that the store lacks or that have lost parts, and applies --from.
+func (r *Restorer) Restore(ctx context.Context) error {
+	if err := r.withdrawUnreadable(ctx); err != nil {
+		return err
+	}
+	folders := newSurvey(r.c.Servers.Ask)
+	err := r.restoreJobs(ctx, folders)
+	for errors.Is(err, restore.ErrIncomplete) && r.expectsMachines() {
+		if err = r.awaitArrival(ctx); err == nil {
+			err = r.restoreJobs(ctx, folders)
+		}
+	}
+	if r.m.state().HasBackup && !errors.Is(err, ErrOtherDuty) { // The backup may replace a job that cannot be restored.
+		return r.restoreFile(ctx, folders)
+	}
+	return err
+}
+
+// expectsMachines reports whether a restore that has found no complete checkpoint should wait for absent machines. The
+// backup on which it has counted may be damaged, or its machine may have failed meanwhile.
+func (r *Restorer) expectsMachines() bool {
+	v := r.m.view()
+	return v.Any(isAway) && v.Recovers() && !v[r.m.Place].HasBackup
+}
+
+// awaitArrival waits until other servers are up than now.
+func (r *Restorer) awaitArrival(ctx context.Context) error {
+	r.m.shareLack(true, machines.Setback{})
+	defer r.m.shareLack(false, machines.Setback{})
+	servers := r.m.servers()
+	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {
+		return s.Duty != machines.Work || !s.View.Any(isAway) || !slices.Equal(servers, r.m.servers())
+	})
+	if s.Duty != machines.Work {
+		return ErrOtherDuty
+	}
+	return ctx.Err()
+}
+
+// withdrawUnreadable takes the jobs whose latest checkpoint has lost parts out of the store, so that they are restored.
+func (r *Restorer) withdrawUnreadable(ctx context.Context) error {
+	defer r.m.shareLack(false, machines.Setback{})
+	jobs, err := r.c.jobs(ctx)
+	for _, j := range jobs {
+		if err == nil {
+			err = r.withdrawIfUnreadable(ctx, j.Record.Name)
+		}
+	}
+	return err
+}
+
+// withdrawIfUnreadable gives a checkpoint up when all machines are present, or when the run has waited long enough for
+// the absent ones. Until then it waits, as the job would.
+func (r *Restorer) withdrawIfUnreadable(ctx context.Context, name string) error {
+	for line := (machines.WaitingLine{Say: r.m.Say}); ctx.Err() == nil; admin.Sleep(ctx, 4*retryEvery) {
+		s := r.m.status()
+		if s.Duty != machines.Work {
+			return ErrOtherDuty
+		}
+		j, err := r.c.job(ctx, name)
+		if j == nil || j.Step() == 0 {
+			return err
+		}
+		absent, latest := s.View.Where(isAway), j.State.Newest()
+		isModel := func(b machines.LocalBackup) bool { return b.Checkpoint == latest }
+		switch has, err := admin.HasParts(ctx, r.c.Servers.Ask, r.m.servers(), j.Record, latest, j.Parts(latest)); {
+		case has || j.State.Finished && (absent != nil || !slices.ContainsFunc(s.View.LocalBackups(name), isModel)):
+			// A finished job does not keep the others from training.
+			return nil
+		case err != nil:
+			line.Show(fmt.Sprintf("the servers to find the checkpoint of job %q: %.200q", name, err))
+		case absent == nil:
+			r.m.Say("the checkpoint of job %q at step %d has lost parts", name, j.Step())
+			return r.withdrawAndWait(ctx, name)
+		default:
+			if r.givesUpAbsent(ctx, j) {
+				r.tell(fmt.Sprintf("job %q waits no longer for %s, and gives up its checkpoint at step %d", name, s.Hosts.Names(absent), j.Step()))
+				return r.withdrawAndWait(ctx, name)
+			}
+			line.Show(fmt.Sprintf("%s, which may have parts of the checkpoint at step %d: start the same command there, "+
+				"or replace or drop lost machines in the list", s.Hosts.Names(absent), j.Step()))
+		}
+	}
+	return ctx.Err()
+}
+
+// givesUpAbsent tells the launchers that a job lacks parts, and reports whether to restore it without the absent machines.
+func (r *Restorer) givesUpAbsent(ctx context.Context, j *localrun.History) bool {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	setback, _ := r.m.setbackOf(ctx, r.c, j) // After an error it is zero, and the next turn asks again.
+	r.m.shareLack(true, setback)
+	v := r.m.view()
+	return setback.Job != "" && v.MayRestoreWithoutAbsent() && v.Waited()+time.Since(r.began) >= setback.Wait()
+}
+
+// withdrawAndWait returns when no server runs the job any more. Their files stay, since the job is not deleted.
+func (r *Restorer) withdrawAndWait(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	err := withdraw(ctx, r.c.Store, name)
+	for errors.Is(err, authority.ErrConflict) && admin.Sleep(ctx, retryEvery) { // The coordinator has decided something meanwhile.
+		err = withdraw(ctx, r.c.Store, name)
+	}
+	if err != nil {
+		return err
+	}
+	return r.c.Servers.Purge(ctx, r.m.servers(), name)
+}
+
+// restoreJobs is `tributary restore` for all jobs, and it also considers the machines' local backups.
+func (r *Restorer) restoreJobs(ctx context.Context, folders *survey) error {
+	all, err := r.plan(ctx, folders)
+	for i := 0; i < len(all) && err == nil; i++ {
+		var unpacked bool
+		if unpacked, err = r.unpackLaterBackup(ctx, folders, &all[i]); unpacked {
+			all, err = r.plan(ctx, folders)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, planned := range all {
+		if planned.Err == nil {
+			planned.Err = r.restoreJob(ctx, &planned, folders.history(planned.Job.Name))
+		}
+		if planned.Err != nil {
+			err = errors.Join(err, fmt.Errorf("job %q does not resume on these machines: %w", planned.Job.Name, planned.Err))
+		}
+	}
+	return err
+}
+
+func (r *Restorer) restoreJob(ctx context.Context, planned *admin.Restoration, known *ledger.State) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	if err := planned.Do(ctx, r.c.Store); err != nil {
+		return err
+	}
+	r.restored[planned.Job.Name] = known
+	if pipe, err := plan.Compile(planned.Job); err == nil && planned.Decided.SavedSteps() < known.SavedSteps() {
+		reached := max(planned.Reached, pipe.Progress(known.SavedSteps()))
+		r.tell(fmt.Sprintf("job %q is restored at step %d, because its later checkpoints have lost parts; about %d steps are repeated, "+
+			"and the remaining parts move to the servers' folders left-behind", planned.Job.Name, planned.Step, reached-planned.Step))
+	}
+	return nil
+}
+
+// tell prints a line on this console now, and on the others when the jobs are open.
+func (r *Restorer) tell(line string) {
+	r.m.Say("%s", line)
+	r.m.Peers.Update(func(s *machines.State) { s.Told = append(slices.Clone(s.Told), line) })
+}
+
+// unpackLaterBackup has a machine unpack the latest local backup of the job's history, if that is later than what the
+// servers have. It tries the next one if a file is damaged.
+func (r *Restorer) unpackLaterBackup(ctx context.Context, folders *survey, planned *admin.Restoration) (unpacked bool, err error) {
+	if planned.Err != nil && !errors.Is(planned.Err, restore.ErrIncomplete) {
+		return false, nil
+	}
+	for _, b := range r.m.view().LocalBackups(planned.Job.Name) {
+		if !folders.descendsFrom(b) || planned.Err == nil && b.Checkpoint.Compare(planned.Decided.Base) <= 0 {
+			continue
+		}
+		if unpacked, err = r.awaitUnpacked(ctx, b); unpacked {
+			folders.add(b)
+		}
+		if unpacked || err != nil {
+			return unpacked, err
+		}
+		r.tell(fmt.Sprintf("warning: the local backup of job %q at step %d on %s cannot be read", b.Job, b.Step, b.Host))
+		if planned.Err == nil && planned.Step == 0 { // The job must not start over only because of that.
+			planned.Err = fmt.Errorf("%w after step 0", restore.ErrIncomplete)
+		}
+	}
+	return false, nil
+}
+
+// awaitUnpacked asks the machine that has a local backup to unpack it, and reports whether it has done so.
+func (r *Restorer) awaitUnpacked(ctx context.Context, b machines.LocalBackup) (bool, error) {
+	r.m.Peers.Update(func(s *machines.State) { s.Wants = b })
+	defer r.m.Peers.Update(func(s *machines.State) { s.Wants = machines.LocalBackup{} })
+	done, line := b, machines.WaitingLine{Say: r.m.Say}
+	done.Unpacked = true
+	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {
+		line.Show(fmt.Sprintf("%s to unpack its local backup of step %d", b.Host, b.Step))
+		return s.Duty != machines.Work || b.Unpacked || !slices.Contains(s.View.LocalBackups(b.Job), b)
+	})
+	if s.Duty != machines.Work {
+		return false, ErrOtherDuty
+	}
+	return slices.Contains(s.View.LocalBackups(b.Job), done), ctx.Err()
+}
+
+// plan asks the servers for the jobs that the store lacks. It asks again if a machine fails meanwhile.
+func (r *Restorer) plan(ctx context.Context, folders *survey) ([]admin.Restoration, error) {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	for {
+		servers := r.m.servers()
+		attempt, done := machines.Until(ctx, r.m.Peers, func(machines.Status) error {
+			if !slices.Equal(servers, r.m.servers()) {
+				return errors.New("the machines have changed")
+			}
+			return nil
+		})
+		all, err := r.planWith(attempt, folders, servers)
+		again := err != nil && attempt.Err() != nil && ctx.Err() == nil
+		if done(); !again {
+			return all, err
+		}
+	}
+}
+
+// planWith asks the given servers, and repeats that after an error for as long as a failed machine can go unnoticed. A
+// server that has just started may be ready before the other brokers know its subscriptions.
+func (r *Restorer) planWith(ctx context.Context, folders *survey, servers []string) ([]admin.Restoration, error) {
+	all, err := admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+	for end := time.Now().Add(2 * machines.Silence); err != nil && time.Now().Before(end) && admin.Sleep(ctx, 4*retryEvery); {
+		all, err = admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+	}
+	return all, err
+}
