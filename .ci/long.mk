@@ -96,7 +96,7 @@ long-papers: build ## every command of the table of methods; ROWS=swats selects 
 	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium=1.2.3"
 	PATH="$(CURDIR)/bin:$(dir $(CURRENT_PYTHON)):$$PATH" PYTHONPATH="$(CURDIR)/python:$(CURDIR)/python/tests/startup" OMP_NUM_THREADS=1 TRIBUTARY_PAPERS=1 \
 		TRIBUTARY_PS="$(CURDIR)/bin/ps" TRIBUTARY_WORKER="$(CURDIR)/bin/worker" \
-		$(LONG_TEST) -count=1 -timeout 3h -run 'TestPapersCommands/($(ROWS))' ./cmd/internal/catalog
+		$(LONG_TEST) -count=1 -timeout 3h -run 'TestPapersCommands/($(ROWS))' ./cmd/internal/commands/catalog
 
 long-python-old: test-python ## the core of the package with the torch of PYTHON
 

@@ -27,7 +27,7 @@ func TestPlantedInObjectives(t *testing.T) {
 		// Policies. A stale "as before" is sim/faults/planted/before.txt.
 		{"the present model for the one that sampled", "objective/rl/distribution.go", `b.Get("old_logp").Plus(0)`, "logp(b).Detach()", "TestGolden"},
 		{"truncated for terminated", "world/games.go", "oneIf(m.Terminated)", "oneIf(m.Terminated || m.Truncated)", "TestOnlyTerminationEndsTheFuture"},
-		{"a target one update late", "worker/local.go", "Moves(work.Step)", "Moves(max(1, work.Step)-1)", "cmd/internal/lab TestTargetIsOnTime"},
+		{"a target one update late", "worker/local.go", "Moves(work.Step)", "Moves(max(1, work.Step)-1)", "cmd/internal/commands/lab TestTargetIsOnTime"},
 		{"the scores of an earlier reference", "worker/rollouts.go", " || !same(s.at, w)", "", "TestReferenceScoresFollow"},
 		{"a rollout drawn anew after a move", "worker/gradient.go", "c.states.load(ctx, w, work, c.stateLen)", "nil", "e2e TestPolicySameBits/ppo_with_kills"},
 	} {

@@ -11,7 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"tributary/cluster/prom"
-	"tributary/cmd/internal/ctl"
+	"tributary/cmd/internal/commands/ctl"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/job/plan"
 	"tributary/worker"

@@ -19,7 +19,7 @@ var recommends = regexp.MustCompile(`\btributary[ .](up|run|serve|broker|submit|
 	`\b(add|another|give|use|with|pass|set|try|raise|leave out) --[a-z]|\b(set|want|add|use|give|try) ` + "`?" + `[a-z_.]+: [^%]|\bwith (on_bad|[a-z]+\.[a-z_.]+): |settings=\{`)
 
 // unread lists the folders and files whose strings are no messages of the product.
-var unread = []string{"bin", "runs", "docs", "e2e", "examples", "testdata", "sim/faults", "internal", "python/tests", "cmd/internal/bench",
+var unread = []string{"bin", "runs", "docs", "e2e", "examples", "testdata", "sim/faults", "internal", "python/tests", "cmd/internal/commands/bench",
 	"job/jobfile/fields_table.go", "cmd/ps/main.go", "comm/commtest", "cluster/authority/authoritytest", "python/tributary/_base/messages.py"}
 
 // message is a string of the source that recommends something. Parts that are computed appear as %s.
