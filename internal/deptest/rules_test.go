@@ -19,6 +19,9 @@ type part struct {
 	imports string
 }
 
+// libraries names the parts that all programs and tests may import.
+const libraries = "ground rules system workloads jobs tools"
+
 // parts is the table of dependency rules. The system and the workloads do not import each other.
 var parts = []part{
 	{"ground", "layout role measure internal", ""},
@@ -28,9 +31,14 @@ var parts = []part{
 	{"workloads", "tape train dataset objective estimate prefer world search", "ground rules"},
 	{"jobs", "job client worker cluster", "ground rules system workloads"},
 	{"tools", "sim curves", "ground rules system workloads jobs"},
-	{"commands", "cmd examples", "ground rules system workloads jobs tools"},
+	{"local", "cmd/internal/local", libraries},
+	{"bridge", "cmd/internal/bridge", libraries + " local"},
+	{"frontend", "cmd/internal/frontend", libraries + " local bridge"},
+	{"launcher", "cmd/internal/launcher", libraries + " local bridge frontend"},
+	{"commands", "cmd/internal/commands", libraries + " local bridge frontend launcher"},
+	{"programs", "cmd/ps cmd/worker examples", libraries + " local bridge frontend launcher commands"},
 	{"tests", `e2e docs testdata comm/commtest cluster/authority/authoritytest internal/vec/gen
-		internal/bubble internal/deptest internal/golden internal/notices internal/objectivetest internal/pagetest internal/ports`, "ground rules system workloads jobs tools"},
+		internal/bubble internal/deptest internal/golden internal/notices internal/objectivetest internal/pagetest internal/ports`, libraries},
 }
 
 // exceptions maps a package to the one import that it is allowed in spite of the table.
