@@ -1,7 +1,7 @@
 """Passes the dict of `client_state()` between a node under `run_nodes` and the Go worker, in their shared memory.
 
-The Go worker keeps the bytes between calls, and sends them to the servers once per step (cmd/internal/bridge/federation/
-node_states.go).
+The Go worker keeps the bytes between calls, and sends them to the servers once per step
+(cmd/internal/bridge/federation/node_states.go).
 """
 
 import os
