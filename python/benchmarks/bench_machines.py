@@ -117,8 +117,9 @@ ROWS = {
     "one-peer": Row(Setting(4, 1, mbit=20, parameters=2 << 20), options=ONE_PEER, steps=50),
     "calm:default": Row(Setting(4, 1), options=ADAMW, steps=60),
     "calm:5m": Row(Setting(4, 1), options={**ADAMW, "settings": spot.SETTINGS["5m"]}, steps=60),
-    # With local folders, checkpoints get a third copy, and each machine keeps a backup.
-    "five-local": Row(Setting(5, 1, parameters=2 << 20), options=ADAMW, local_folders=True, steps=40),
+    # With local folders, checkpoints get a third copy, and each machine keeps a backup. The steps take four
+    # minutes and include one round of these hourly backups, so the row overstates their cost.
+    "five-local": Row(Setting(5, 1, parameters=2 << 20), options=ADAMW, local_folders=True, steps=120),
     "cost:tls": Row(LARGE, options=ADAMW, flags=ONE_REPLICA),
     "cost:trusted": Row(LARGE, options=ADAMW, flags=TRUSTED),
     "cost:apart": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2, flags=ONE_REPLICA),
