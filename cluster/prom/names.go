@@ -68,7 +68,7 @@ var (
 
 	failovers     = metric("job_failovers_total", "counter", "Failovers: second replicas were promoted or removed, and the job continued without a rollback.", Label)
 	handovers     = metric("job_handovers_total", "counter", "Handovers: shards got new replicas between two steps, without a move.", Label)
-	lastFailover  = metric("job_last_failover_seconds", "gauge", "Duration of the latest failover, from the server's last message. The cause is silent, restarted or stalled.", Label, "cause")
+	lastFailover  = metric("job_last_failover_seconds", "gauge", "Duration of the latest failover, from the server's last message. The cause is silent, restarted, stalled, unfit or exiting.", Label, "cause")
 	withoutBackup = metric("job_shards_without_backup", "gauge", "Shards that have no second replica, in a job with replicas: 2.", Label)
 	backupShards  = metric("backup_shards", "gauge", "Second replicas of shards that run on this server.", Label)
 	streamBytes   = metric("stream_bytes_total", "counter", "Bytes of the inputs that the primaries on this server have sent, and that its second replicas have accepted.", Label)

@@ -50,7 +50,7 @@ type Cmd struct {
 	Size        benchSizeCmd        `cmd:"" help:"Measure the peak memory of a server, a worker and an export of a large model, against the planned memory."`
 	Tables      benchTablesCmd      `cmd:"" help:"Measure the speed and memory of an embedding table, against a Go map, a dense tensor and a small table."`
 	TableWorker benchTableWorkerCmd `cmd:"" help:"The worker of bench tables." hidden:""`
-	Failover    benchFailoverCmd    `cmd:"" help:"Measure the pause when a server is killed or drained, and the cost of backups and of checkpoint copies."`
+	Failover    benchFailoverCmd    `cmd:"" help:"Measure the pause when a server is killed or drained, and the cost of second replicas and of checkpoint copies."`
 }
 
 // benchStepCmd measures whole steps with synthetic gradients. In each step, every worker pushes a gradient for all

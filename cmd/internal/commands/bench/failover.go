@@ -20,7 +20,7 @@ import (
 // benchFailoverCmd measures how long jobs pause when servers fail or leave, and what backups and the second copy of
 // checkpoints cost.
 type benchFailoverCmd struct {
-	Measures []string `help:"What to measure. Without backups: restart, replace, drain, copies. With backups, against replicas=1: kill, coordinator, repair, tcp, builtin. On request: release (steps/s against --against) and plot." enum:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin,release,plot" default:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin"`
+	Measures []string `help:"What to measure. With one replica: restart, replace, drain, copies. With two, against replicas=1: kill, coordinator, repair, tcp, builtin. On request: release (steps/s against --against) and plot." enum:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin,release,plot" default:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin"`
 	Runs     int      `help:"Number of runs per measurement. The baselines of kill and coordinator, which wait for timeouts.replace, get a fifth of them." default:"20"`
 	Params   float64  `help:"Millions of parameters, for drain, copies, repair, tcp and release." default:"10"`
 	Against  string   `help:"Another build of ps, for restart and release." type:"existingfile" placeholder:"PROGRAM"`

@@ -40,7 +40,7 @@ type Cmd struct {
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
-	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3, counted anew after an hour of training)." placeholder:"N"`
+	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3; an hour of training resets the count)." placeholder:"N"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again; then test a takeover." placeholder:"STEP" env:"-"`
 	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command. With a list of machines, this machine's entry." placeholder:"ADDRESS"`
 	Port         int      `help:"Port of the broker; the server takes the next (default: as in the last run, or a free one). With a list of machines, the first of four (default: 24222)." placeholder:"PORT"`

@@ -72,7 +72,7 @@
   takes:
     cgo: PyTorch, built-in problem
     exp_gradient: PyTorch, built-in problem
-    feddyn: data file
+    feddyn: PyTorch (a TorchClient), data file
     mime_lite: data file
     moe_bias: PyTorch (your loop pushes the experts' loads)
     scaffold: data file
@@ -151,7 +151,8 @@
     FedTrimmedAvg]
   settings:
     FedBuff: --set federated.latency.median=10s --set federated.latency.spread=0.5
-  takes: {SCAFFOLD: data file, FedDyn: data file, FedNova: data file, MimeLite: data file, QFedAvg: data file, MAML: data file, FOMAML: data file,
+  takes: {SCAFFOLD: "PyTorch (a TorchClient), data file", FedDyn: "PyTorch (a TorchClient), data file",
+    FedNova: "PyTorch (a TorchClient), data file", MimeLite: data file, MAML: data file, FOMAML: data file,
     FedProx: "PyTorch (your loop adds the term), data file"}
   others:
     - {name: DiLoCo, source: "Douillard et al., arXiv:2311.08105", command: tributary simulate examples/diloco/learners.yaml}
