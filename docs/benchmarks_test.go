@@ -205,17 +205,14 @@ func (m *measurements) losses() string {
 		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t, m.lossesInBFloat16())
 }
 
-// lossesInBFloat16 compares the two types in a run of their own, if that has been measured.
+// lossesInBFloat16 compares the two types in a run of their own.
 func (m *measurements) lossesInBFloat16() string {
 	const row = "losses:bf16"
-	if _, measured := m.Rows[row]; !measured {
-		return ""
-	}
 	share := func(variant string) string {
 		s := m.values(row, variant+" share")
 		return s.around(s.mean(), 2)
 	}
-	return fmt.Sprintf("In another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its calm speed,\n"+
+	return fmt.Sprintf("\nIn another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its calm speed,\n"+
 		"and `spot:default` %s.\n", m.setting(row, "periods"), share("spot:bf16"), share("spot:default"))
 }
 
