@@ -84,3 +84,35 @@ func TestRecordKeepsRegisteredClients(t *testing.T) {
 		t.Errorf("%+v, %v", rec, err)
 	}
 }
+
+// Checkpoint 25 was an extra one, and stays only as the fallback of the extra checkpoint 28. It must not take the place
+// of a regular one after a restore.
+func TestRecordKeepsTheFallback(t *testing.T) {
+	type cuts = []ledger.CheckpointID
+	terms := &protocol.Terms{Job: "j", Shards: 1, Ranks: 1, Steps: 100, Phases: 1, Checkpoints: 3}
+	a, b, fallback, extra, later := cut(1, 10), cut(1, 20), cut(1, 25), cut(1, 28), cut(1, 30)
+	decided := ledger.State{N: 9, Timeline: 1, Cuts: cuts{a, b, fallback, extra}, Extra: ledger.ExtraCheckpoint{Cut: extra},
+		Fallback: ledger.Fallback{Cut: fallback, For: extra, Displaced: true}}
+	for name, c := range map[string]struct {
+		onDisk, kept cuts
+		fallsBack    bool
+	}{
+		"all are complete":      {cuts{a, b, fallback, extra}, cuts{a, b}, true},
+		"the latest is lost":    {cuts{a, b, fallback}, cuts{a, b}, false},
+		"the fallback is lost":  {cuts{a, b, extra}, cuts{a, b}, false},
+		"the journal is behind": {cuts{a, b, fallback, extra, later}, cuts{b, later}, false},
+	} {
+		rec, err := Record(terms, []Holding{{Node: "one", Files: files(0, c.onDisk...), Decided: decided}}, 1000)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := rec.Sum()
+		if id, has := s.FallbackOfNewest(); has != c.fallsBack || has && id != fallback {
+			t.Errorf("%s: the fallback is %v, %v", name, id, has)
+		}
+		s.Apply(&ledger.Decision{N: s.N + 1, Kind: ledger.Checkpoint, Timeline: s.Timeline, Step: 40})
+		if want := append(c.kept, cut(s.Timeline, 40)); !slices.Equal(s.Cuts, want) {
+			t.Errorf("%s: the job keeps %v, want %v", name, s.Cuts, want)
+		}
+	}
+}
