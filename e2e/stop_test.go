@@ -60,6 +60,26 @@ func TestStandStill(t *testing.T) {
 	r.end()
 }
 
+// A killed server's lease stands until its next process starts. A stop in that time has not lost the steps.
+func TestStopBeforeAKilledServerReturns(t *testing.T) {
+	t.Parallel()
+	r := newSteadyRig(t, smallJob(t, "name=j", "servers=2", "shards=2", "workers=1", "steps=1000000", "checkpoint.every=10",
+		"timeouts.replace=0s"))
+	r.workers()
+	s := r.atStep(20)
+	server := s.Shards[0].Node
+	if server == s.Coordinator {
+		server = s.Shards[1].Node
+	}
+	r.procs[server].kill()
+	stop := r.command("stop", "j", "--timeout", patience.String())
+	r.until("the stop begins", func(s *watch.Status) bool { return s.State == watch.Stopping })
+	r.server(server, "--lease-ttl", "1m")
+	if out := stop.succeeds(); !strings.Contains(out, "a server had failed before this command") {
+		t.Errorf("the stop does not name the loss:\n%s", out)
+	}
+}
+
 // TestDrainOfHaltedJob: a halted job leaves a drained server, is exported without it, and resumes.
 func TestDrainOfHaltedJob(t *testing.T) {
 	t.Parallel()

@@ -32,10 +32,10 @@ const (
 // KeepSteps runs a command that stops or moves the given jobs, and makes sure that no training step is lost silently.
 // If a job cannot write its checkpoint, KeepSteps fails and says how many steps are unsaved, or discards those steps
 // with --force. Without --force it also fails if a job was rolled back while the command ran, unless its servers
-// had restarted before, as when a killed run resumes.
+// had ended before and have restarted, as when a killed run resumes.
 func (f ForceFlag) KeepSteps(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record, command func(context.Context) error) error {
 	var jobs []*keptJob
-	leases := readLeases(ctx, a)
+	leases := liveLeases(ctx, a, admin.NATSRequester(link.NATS()))
 	for _, rec := range recs {
 		led, err := decisions(ctx, a, rec)
 		if err == nil && !led.Finished && !led.Halted && (!led.AtStop() || led.Moving) {
@@ -154,7 +154,7 @@ func (j *keptJob) report(after *ledger.State, forced bool) error {
 	err := fmt.Errorf("job %q was rolled back, and has lost %s since its latest checkpoint", j.rec.Name, lost)
 	switch {
 	case after.Rollbacks == j.before.Rollbacks+1 && j.leases.hadLostShard(j.before.Placement, after.Placement):
-		err = fmt.Errorf("%w, because a server had restarted before this command", err)
+		err = fmt.Errorf("%w, because a server had failed before this command", err)
 	case !forced:
 		return fmt.Errorf("%w, because a server failed meanwhile", err)
 	}

@@ -2,8 +2,11 @@ package follow
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
@@ -12,6 +15,29 @@ import (
 
 // leases has the revision of each server's lease at one moment, as a fencing token. It is nil if they are unknown.
 type leases map[string]uint64
+
+// healthPatience is how long a command waits for a silent server before it begins.
+const healthPatience = time.Second
+
+// liveLeases returns the leases of the servers that run jobs. It asks them, because a lease outlasts a killed server.
+func liveLeases(ctx context.Context, a authority.Authority, ask admin.Requester) leases {
+	names := slices.Collect(maps.Keys(readLeases(ctx, a)))
+	answers := make([]struct{ Jobs []string }, len(names))
+	limited, cancel := context.WithTimeout(ctx, healthPatience)
+	defer cancel()
+	var asking sync.WaitGroup
+	for i, name := range names {
+		asking.Go(func() { _ = ask(limited, name, "health", nil, &answers[i]) }) // A silent server names no jobs.
+	}
+	asking.Wait()
+	live := readLeases(ctx, a) // A new process takes its lease before it runs jobs, so these belong to the answers.
+	for i, name := range names {
+		if len(answers[i].Jobs) == 0 {
+			delete(live, name)
+		}
+	}
+	return live
+}
 
 func readLeases(ctx context.Context, a authority.Authority) leases {
 	entries, err := a.List(ctx, admin.NodePrefix)
@@ -26,7 +52,7 @@ func readLeases(ctx context.Context, a authority.Authority) leases {
 	return all
 }
 
-// hadLostShard reports whether a restart had already destroyed a shard's state when the leases were read. The
+// hadLostShard reports whether restarted servers had already lost a shard's state when the leases were read. The
 // placements are from before and after the rollback.
 func (l leases) hadLostShard(before, after ledger.Placement) bool {
 	hadRestarted := func(old ledger.Server) bool {
