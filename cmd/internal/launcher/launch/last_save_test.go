@@ -1,11 +1,17 @@
 package launch
 
 import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
 	"os/exec"
 	"testing"
 	"time"
 
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/cmd/internal/local/proc"
+	"tributary/internal/bubble"
 )
 
 // inLastSave calls test when the leader of a finished job has begun to save. processes has the -n of each machine.
@@ -116,6 +122,58 @@ func TestNoticesToOthersLeaveTheLastSaveItsTime(t *testing.T) {
 		w.notice(time.Millisecond, others...)
 		w.have(succeeded, leader)
 		w.hasSaves(1, 1)
+	})
+}
+
+// unlistedLauncher returns a launcher that only exchanges reports on last saves, until ctx ends.
+func unlistedLauncher(ctx context.Context, brokers *memoryCluster, c *Cmd) *launcher {
+	l := &launcher{cmd: c, out: &console{stdout: io.Discard, stderr: io.Discard},
+		cluster: &runCluster{servers: memoryLink{brokers, ctx}}, parts: proc.NewSupervisor(ctx, slog.New(slog.DiscardHandler), 1)}
+	l.exchangeSaves()
+	l.saves.noteStart()
+	return l
+}
+
+// A launcher without a list listens only once its script serves the job, so it misses the leader's first reports.
+func TestLastSaveAfterAShortJob(t *testing.T) {
+	host, guest := &Cmd{Host: "a"}, &Cmd{}
+	guest.NATS = "nats://a"
+	for name, c := range map[string]struct {
+		waiting, leading *Cmd
+		saves            bool
+	}{
+		"a host waits for a guest":      {host, guest, true},
+		"a guest waits for a host":      {guest, host, true},
+		"a host fails if a guest fails": {host, guest, false},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			brokers, script := &memoryCluster{}, &process{}
+			brokers.up.Store(1)
+			waiting, leading := unlistedLauncher(t.Context(), brokers, c.waiting), unlistedLauncher(t.Context(), brokers, c.leading)
+			leading.saves.noteEntry(script, attach.Entry{Event: attach.Led, Job: jobName})
+			waiting.saves.noteEntry(&process{}, attach.Entry{Event: attach.Serves, Job: jobName})
+			end := time.AfterFunc(time.Minute, func() {
+				leading.saves.noteExit(script, c.saves)
+				leading.saves.noteEnd(false)
+			})
+			err := waiting.awaitSaves(t.Context(), nil)
+			if early := end.Stop(); early || (err == nil) != c.saves {
+				t.Errorf("%s: got the error %v; before the save's end: %v", name, err, early)
+			}
+		})
+	}
+}
+
+// The leader may belong to no launcher, as under torchrun.
+func TestHostGivesUpOnALeaderThatNeverReports(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), reportSilence)
+		defer cancel()
+		host := unlistedLauncher(ctx, &memoryCluster{}, &Cmd{Host: "a"})
+		host.saves.noteEntry(&process{}, attach.Entry{Event: attach.Serves, Job: jobName})
+		if err := cmp.Or(host.awaitSaves(ctx, nil), ctx.Err()); err != nil {
+			t.Error(err)
+		}
 	})
 }
 
