@@ -51,7 +51,7 @@ func (r *Run) Open(ctx context.Context, name string) (*SavedJob, error) {
 		if backup := r.openLocalBackup(name, 0); backup != nil {
 			return backup, nil
 		}
-		return nil, fmt.Errorf("%s has no complete checkpoint and no local backup of job %q: if the run had several machines, try one of the first three, or copy their folders cluster/ps-N into it", r.Dir, name)
+		return nil, fmt.Errorf("%s has no complete checkpoint and no local backup of job %q: if the run had several machines, try one of the first eight, or copy their folders cluster/ps-N into it", r.Dir, name)
 	}
 	return nil, fmt.Errorf("%s: %w", r.Dir, err)
 }
