@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -103,12 +104,25 @@ func (w *world) cut(machines ...*machine) {
 	}
 }
 
-// replaceSome gives none, some or all of the machines an empty disk.
+// replace gives a place a machine with an empty disk, and maybe with a new address. Only the launchers that start
+// afterwards have that address in their lists.
+func (w *world) replace(m *machine) {
+	if w.replaceDisk(m); w.maybe() {
+		return
+	}
+	w.note("%s-new takes the place of %[1]s", m.name)
+	m.name += "-new"
+	list := strings.Split(w.flags.Machines, ",")
+	list[slices.Index(w.machines, m)] = m.name
+	w.flags.Machines = strings.Join(list, ",")
+}
+
+// replaceSome replaces none, some or all of the machines.
 func (w *world) replaceSome(machines ...*machine) {
 	chance := pick(w, []float64{0, 0.5, 1})
 	for _, m := range machines {
 		if w.random.Float64() < chance {
-			w.replaceDisk(m)
+			w.replace(m)
 		}
 	}
 }
@@ -172,7 +186,7 @@ func (w *world) noticeInWaves() {
 		w.floor.Store(w.reached.Load())
 		w.notice(pick(w, []time.Duration{time.Millisecond, 2 * time.Second}), wave...)
 		for _, m := range wave {
-			w.replaceDisk(m)
+			w.replace(m)
 		}
 		w.pause(pick(w, []time.Duration{time.Millisecond, 6 * time.Second}))
 	}
