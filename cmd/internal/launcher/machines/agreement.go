@@ -43,6 +43,7 @@ type Status struct {
 	Joined  bool   // The run that it has joined is older than its flags, so --fresh has no effect.
 
 	LatestTerm int64 // the highest term that the launcher has heard of
+	holders    List  // See [Note.Holders].
 }
 
 // These errors end a launcher that has done nothing wrong.
@@ -114,6 +115,7 @@ func (a *agreement) decide(now time.Duration) {
 	a.refresh()
 	a.status.View, a.status.Hosts = a.view, a.hosts
 	a.status.LatestTerm = a.holders.latestTerm()
+	a.status.holders = a.noted
 }
 
 func (a *agreement) duty() (Duty, error) {

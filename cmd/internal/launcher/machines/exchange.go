@@ -22,6 +22,7 @@ type exchange struct {
 	cfg      Config
 	own      State
 	holders  holders
+	former   formerHolders
 	contacts []contact      // by the place of the relay; one for each of [View.Brokers]
 	callers  map[int]string // by the place of the relay; see [exchange.noteCaller]
 	relay    relay
@@ -35,6 +36,7 @@ type exchange struct {
 	stale bool
 	view  View
 	hosts List
+	noted List // See [Note.Holders].
 }
 
 // contact is what a launcher has from one relay.
@@ -49,7 +51,8 @@ type contact struct {
 }
 
 func newExchange(cfg Config, own State) exchange {
-	x := exchange{cfg: cfg, own: own, holders: holdersOf(cfg.List), callers: map[int]string{}, lookUpAt: pingEvery, stale: true}
+	x := exchange{cfg: cfg, own: own, holders: holdersOf(cfg.List), former: newFormerHolders(cfg), callers: map[int]string{},
+		lookUpAt: pingEvery, stale: true}
 	if cfg.Place < maxBrokers {
 		x.relay = newRelay(len(cfg.List))
 	}
@@ -120,19 +123,33 @@ func (x *exchange) noteAnswer(c *contact, m message) {
 		if place >= 0 && place < len(c.states) {
 			c.states[place] = s
 			x.learn(place, s.holder())
+			x.former.observe(place, s)
 		}
 	}
 	x.stale = true
 }
 
+// learn makes h the holder of a place, unless a later one is known.
 func (x *exchange) learn(place int, h holder) {
-	x.holders.learn(place, h)
+	if old := x.holders[place]; h.follows(old) {
+		x.holders[place] = h
+		x.former.retire(place, old, x.now)
+		x.former.remove(h.Host)
+	}
 	x.stale = true
+}
+
+// learnAll merges the holders in the greeting of a running launcher.
+func (x *exchange) learnAll(all holders) {
+	x.heardOfRun = x.now
+	for place, h := range all {
+		x.learn(place, h)
+	}
 }
 
 func (x *exchange) hello() hello {
 	h := hello{Release: x.cfg.Release, List: x.cfg.List, Name: x.cfg.Name(), Job: x.cfg.Job, Age: x.now, Ends: x.own.Ends(),
-		Started: x.own.hasStarted()}
+		Started: x.own.hasStarted(), Side: x.side()}
 	h.Runs = x.own.hasStarted() || x.view.Any(func(s State) bool { return s.hasStarted() && !s.Ends() })
 	if h.Runs {
 		h.Holders = slices.Clone(x.holders)
@@ -142,19 +159,22 @@ func (x *exchange) hello() hello {
 
 func (x *exchange) sendHello(l *link) {
 	h := x.hello()
-	h.LooksUp = l.purpose == toLookUp
+	h.LooksUp = l.purpose == toLookUp || l.purpose == toFormer
+	h.ToFormer = l.purpose == toFormer
 	x.send(l, message{Hello: &h})
 }
 
 // greet compares this launcher with the one at the other end of l.
 func (x *exchange) greet(l *link, other hello) {
 	own := x.hello()
+	if l.purpose == toFormer || other.ToFormer {
+		x.compareSides(own, other)
+		x.close(l)
+		return
+	}
 	err := own.difference(other)
 	if err == nil && len(other.Holders) == len(x.holders) {
-		x.heardOfRun = x.now
-		for place, h := range other.Holders {
-			x.learn(place, h)
-		}
+		x.learnAll(other.Holders)
 	}
 	place := slices.Index(other.List, other.Name)
 	if err == nil {
@@ -188,6 +208,7 @@ func (x *exchange) expire(now time.Duration) {
 		x.heardOfRun = now
 		x.disputes.dropLists()
 	case now-x.heardOfRun > findWithin && x.holders.latestTerm() > 0: // That launch has ended, so the list counts again.
+		x.former.retireAll(x.holders, now)
 		x.holders = holdersOf(x.cfg.List)
 		x.stale = true
 		x.refresh()
@@ -227,6 +248,7 @@ func (x *exchange) refresh() {
 	x.countGrants()
 	view[x.cfg.Place] = x.own
 	x.view = view
+	x.noted = x.former.toNote(x.holders)
 	x.stale = dropped
 }
 

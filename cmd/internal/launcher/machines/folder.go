@@ -41,13 +41,16 @@ type Note struct {
 	LatestTerm int64 `json:"latest_term,omitempty"`
 	// Replaced has the current machine for each entry of the launcher's list that was replaced.
 	Replaced map[string]string `json:"replaced,omitempty"`
+
+	Host    string `json:"host,omitempty"`    // the machine that has written the note
+	Holders List   `json:"holders,omitempty"` // machines that have held places, and may still run; see [formerHolders]
 }
 
 // Note returns what the launcher of machine m remembers, without the machines that have led.
 func (s Status) Note(m Machine) Note {
 	own := s.View[m.Place]
 	return Note{Plan: own.Plan, End: own.End, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
-		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts)}
+		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders}
 }
 
 // hostsFor returns the machines that have replaced entries of the list.

@@ -20,6 +20,9 @@ type hello struct {
 	Holders holders `json:",omitzero"` // set with Runs
 	Started bool    `json:",omitzero"` // The sender has had a plan.
 	LooksUp bool    `json:",omitzero"` // The sender only greets; see [exchange.lookUp].
+
+	Side     side `json:",omitzero"`
+	ToFormer bool `json:",omitzero"` // set with LooksUp; see [exchange.greetFormer]
 }
 
 // difference returns an error if the other launcher cannot be in one run with this one. Once a run has started,

@@ -27,12 +27,6 @@ func holdersOf(l List) holders {
 	return all
 }
 
-func (all holders) learn(place int, h holder) {
-	if h.follows(all[place]) {
-		all[place] = h
-	}
-}
-
 // replaced reports whether the launcher with state s has held the place, and another machine has taken it since.
 func (all holders) replaced(place int, s State) bool {
 	return s.hasStarted() && all[place].follows(s.holder())

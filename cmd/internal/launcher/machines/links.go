@@ -39,6 +39,7 @@ const (
 	inbound  purpose = iota // Another launcher has dialled.
 	toRelay                 // This launcher reports to a broker's machine.
 	toLookUp                // This launcher asks any machine for the current hosts.
+	toFormer                // This launcher asks a former holder whether it has another store of the run.
 )
 
 // link is one connection between two launchers. Drivers use it only as a key.

@@ -29,16 +29,18 @@ func (w *world) split() {
 		}
 	}
 	w.pass(w.upTo(15 * time.Second))
-	kept := int(heals/instant) % len(w.list) // Sides whose lists have no common machine never find each other again.
 	for side := range sides {
 		list := slices.Clone(w.list)
 		var replaced []int
 		for place, host := range list {
-			if !slices.Contains(sides[side], host) && w.draw.IntN(2) == 0 && place != kept {
+			if !slices.Contains(sides[side], host) && w.draw.IntN(2) == 0 {
 				list[place] = w.newHost()
 				enter(side, list[place])
 				replaced = append(replaced, place)
 			}
+		}
+		if len(replaced) == len(list) && !w.shared { // Only new machines with empty folders: that is how another run starts.
+			continue
 		}
 		for _, place := range replaced {
 			w.start(list, place)

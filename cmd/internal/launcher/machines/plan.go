@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"tributary/cmd/internal/launcher/localrun"
 )
@@ -127,9 +128,18 @@ func (p Plan) covers(run int64) bool {
 	return run == 0 || run == p.Run || slices.Contains(p.Deletes, run)
 }
 
+// storeAfter returns the number of a new store, given the latest one and a time in nanoseconds. The number depends on that
+// time even if the clock is behind, so that two sides of a partition do not give their stores the same number.
+func storeAfter(latest, clock int64) int64 {
+	if clock > latest {
+		return clock
+	}
+	return latest + 1 + clock%int64(time.Second)
+}
+
 // withNewStore returns the plan that follows p if all machines are present and their brokers start with empty folders.
 func (p Plan) withNewStore(v View) Plan {
-	next := Plan{Run: p.Run, Store: max(p.Store+1, v[0].Started), Size: len(v), Brokers: v.Brokers(), Deletes: p.Deletes}
+	next := Plan{Run: p.Run, Store: storeAfter(p.Store, v[0].Started), Size: len(v), Brokers: v.Brokers(), Deletes: p.Deletes}
 	if p.Run == 0 {
 		next.Run = next.Store
 		return next

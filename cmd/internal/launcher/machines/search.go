@@ -14,6 +14,7 @@ func (x *exchange) lookUp() {
 		return
 	}
 	x.lookUpAt = x.now + pingEvery
+	x.greetFormer()
 	if hosts := x.worthCalling(); len(hosts) > 0 {
 		x.sendHello(x.dial(link{purpose: toLookUp, host: hosts[x.lookUps%len(hosts)]}, nil))
 		x.lookUps++

@@ -75,7 +75,7 @@ func (a *agreement) plan() (*Plan, error) {
 	}
 	latest := a.latestStore(v, plan.Run)
 	if isNew := !v.Any(func(s State) bool { return s.Plan.Store == plan.Store || s.Holds.Plan.Store == plan.Store }); isNew {
-		plan.Store = max(plan.Store, latest+1)
+		plan.Store = storeAfter(latest, plan.Store)
 	}
 	if plan.Store < latest { // Other machines run with a later store.
 		return nil, nil
@@ -107,6 +107,9 @@ func (a *agreement) adopt(plan Plan) {
 		for _, place := range v[:len(a.contacts)].Where(State.isPresent) {
 			founders = append(founders, v[place].Started)
 		}
+	}
+	if slices.Contains(plan.Deletes, a.own.Holds.Plan.Run) {
+		a.former.clear()
 	}
 	for place, host := range a.hosts {
 		a.learn(place, holder{Host: host, Term: 1})

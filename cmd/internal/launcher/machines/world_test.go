@@ -51,6 +51,7 @@ type launcher struct {
 	copiedAt    time.Duration // when its server last passed on a part, or had none to pass on
 	messages    int           // that it has sent and received
 	pings       int
+	dials       int
 }
 
 // socket is one end of a connection.
@@ -260,6 +261,7 @@ func (w *world) do(l *launcher, act action) {
 		w.post(l.sockets[i], nil)
 		l.sockets = slices.Delete(l.sockets, i, i+1)
 	default:
+		l.dials++
 		s := &socket{owner: l, link: act.link}
 		l.sockets = append(l.sockets, s)
 		switch to := w.find(func(x *launcher) bool { return x.host == act.dial }); {
