@@ -39,7 +39,7 @@ func (w *world) split() {
 				replaced = append(replaced, place)
 			}
 		}
-		if len(replaced) == len(list) && !w.shared { // Only new machines with empty folders: that is how another run starts.
+		if len(replaced) == len(list) { // The side has no machine of this launch, so it would be an unrelated one.
 			continue
 		}
 		for _, place := range replaced {
