@@ -95,12 +95,19 @@ def deferred_value(t: torch.Tensor, clone: bool = False) -> Deferred:
     return Deferred(real(t).shape, lambda: first_value(t.clone() if clone else t))
 
 
+def is_wire_type(x: torch.Tensor) -> bool:
+    """Reports whether values have a type in which a job's steps send tensors, and so may have lost digits."""
+    return x.dtype in (torch.float32, torch.bfloat16)
+
+
 def set_value(t: torch.Tensor, x: torch.Tensor) -> None:
     """Copies float32 values into a tensor of any type. What is equal already keeps
-    the digits that float32 does not have."""
+    the digits that float32 does not have. Values that have no wire type are exact."""
     torch.clear_autocast_cache()  # autocast would go on with its copies of the old values
     t = real(t)
-    if t.is_cuda and (t.dtype == torch.float64 or not t.is_floating_point()):  # the GPU compares, so that the host need not wait
+    if not is_wire_type(x):
+        t.copy_(x)
+    elif t.is_cuda and (t.dtype == torch.float64 or not t.is_floating_point()):  # the GPU compares, so that the host need not wait
         x = x.to(t.device, non_blocking=True)
         t.copy_(torch.where(t.float() == x, t, (x if t.is_floating_point() else x.round()).to(t.dtype)))
     elif t.is_floating_point():

@@ -328,6 +328,10 @@ def compare(
     return [sum(found, []) for found in zip(*site.all(results))]
 
 
+class StandIn(torch.nn.Module):
+    """Receives the whole tensors of a sharded model. They are float32, unless the reader gives them another type."""
+
+
 @torch.no_grad()
 def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[torch.nn.Module], int]) -> int:
     """Returns read(model), which writes whole tensors.
@@ -337,12 +341,12 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
     if site is None:
         return read(model)
     tensors = {own_name(n): t for n, t in (*model.named_parameters(), *model.named_buffers())}
-    stand_in = torch.nn.Module()
+    stand_in = StandIn()
     copies = {}
 
     def first() -> tuple[int, list[str]]:
         for name, t in tensors.items():
-            module = stand_in
+            module: torch.nn.Module = stand_in
             *path, last = name.split(".")
             for key in path:
                 module = module._modules.setdefault(key, torch.nn.Module())  # type: ignore[assignment]

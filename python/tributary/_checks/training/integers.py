@@ -100,10 +100,14 @@ class LargeIntegers(Check):
         self._warned = warn_of_large_integers(member.job, buffers, member.warn)
 
 
+def _is_wide_integer(t: torch.Tensor) -> bool:
+    return t.element_size() >= 4 and not (t.is_floating_point() or t.is_complex())
+
+
 def warn_of_large_integers(job: str, buffers: Named, warn: Callable[..., None]) -> bool:
     """Warns if a buffer has an integer that float32 cannot hold, and reports whether one has."""
-    wide = {name: local(t) for name, t in buffers.items() if t.dtype in (torch.int32, torch.int64)}
-    rounded = {name: (t.float().long() != t).any() for name, t in wide.items()}
+    wide = {name: local(t) for name, t in buffers.items() if _is_wide_integer(t)}
+    rounded = {name: (t.float().long() != t.long()).any() for name, t in wide.items()}
     for device in {x.device for x in rounded.values()}:  # The process waits once for each device.
         names = [name for name, x in rounded.items() if x.device == device]
         found = torch.stack([rounded[name] for name in names]).tolist()
