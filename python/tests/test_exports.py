@@ -3,8 +3,11 @@
 import copy
 import json
 import os
+import pathlib
 import shutil
+import sys
 import tempfile
+import unittest
 from unittest import mock
 
 import torch
@@ -13,6 +16,9 @@ import test_embeddings
 import tributary
 from cluster import until
 from test_embeddings import Case, Net, exported, plain_step
+from tributary._base import scratch
+from tributary._launch.exporting import temporary_export
+from tributary._tables import row_files
 from tributary.exported import map_tensors
 
 setUpModule = test_embeddings.setUpModule
@@ -131,6 +137,44 @@ class Exports(Case):
         ended = Net()
         ended.load_state_dict(map_tensors(exported(self.train(model=Net(expire=9))[1].job)))
         torch.testing.assert_close(served.state_dict(), ended.state_dict(), rtol=0, atol=0)
+
+    @unittest.skipUnless(sys.platform == "linux", "NOT RUN: only Linux has files in memory")
+    def test_rows_go_to_the_temporary_folder_only_if_memory_is_short(self):
+        def table():
+            model = tributary.Embedding(2)
+            model.load_state_dict({"ids": torch.tensor([7]), "rows": torch.ones(1, 2)})
+            return model
+
+        missing = os.path.join(self.folder, "missing")
+        for memory, folder, on_disk in (2**30, self.folder, 0), (1, self.folder, 2), (1, missing, 0):
+            model, served = table(), tributary.Embedding(2)
+            with mock.patch.object(scratch, "available_memory", return_value=memory), mock.patch("tempfile.tempdir", folder):
+                with mock.patch("tempfile.NamedTemporaryFile", wraps=tempfile.NamedTemporaryFile) as create:
+                    opt = self.join(model, steps=9, settings={"checkpoint": {"every": 1}})
+                    click(model, opt, 0)
+                    self.export(opt.job, 1)
+                    self.assertEqual(tributary.load(opt.job, served), 1)
+            self.assertEqual((served(torch.tensor([7])).tolist(), create.call_count), ([[1, 1]], on_disk))
+        opt.close()
+        with mock.patch.object(row_files, "write_table", side_effect=AssertionError("only the creator copies its rows")):
+            self.join(table(), job=opt.job, steps=9, settings={"checkpoint": {"every": 1}})
+        with self.assertRaisesRegex(tributary.TributaryError, "cannot export job 'absent': .*no "), temporary_export("absent", {}):
+            pass
+
+    def test_available_memory_is_within_the_limits_of_cgroups(self):
+        for name, text, want in (
+            ("proc/meminfo", "MemTotal: 9 kB\nMemAvailable: 2 kB", 2048),
+            ("proc/self/cgroup", "4:memory:/hidden\n0::/job/step", 2048),
+            ("sys/fs/cgroup/job/step/memory.max", "max", 2048),
+            ("sys/fs/cgroup/job/memory.max", "1000\n", 1000),
+            ("sys/fs/cgroup/job/memory.stat", "anon 100\nfile 800\nshmem 50", 850),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "500", 500),
+            ("sys/fs/cgroup/memory/memory.stat", "rss 1\ntotal_rss 100", 400),
+        ):
+            file = pathlib.Path(self.folder, name)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+            self.assertEqual(scratch.available_memory(pathlib.Path(self.folder)), want, name)
 
     def test_optimizer_state_follows_the_rows(self):
         def trained(model, steps=1):

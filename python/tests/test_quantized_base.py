@@ -1,6 +1,7 @@
 """Adapters on a quantized base, whose buffers stay in each process."""
 
 import contextlib
+import importlib.util
 import itertools
 import logging
 import os
@@ -11,8 +12,11 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
+from groups import TOKENS, Groups, adamw, in_group, llama, shard, train
 from tributary._loop import description
+from tributary.session import Session
+from unpacked import unpacked
 
 try:
     from safetensors.torch import load_file
@@ -142,6 +146,119 @@ class QuantizedBase(unittest.TestCase):
             model.register_buffer("tokens", torch.tensor(first), persistent=persistent)
             warnings = self.train(model, before_step=lambda: model.tokens.add_(increment))[2]
             self.assertEqual("keeps the buffer tokens in float32" in warnings, warns, first)
+
+    @unittest.skipUnless(hasattr(torch, "uint32"), "NOT RUN: this torch has no uint32")
+    def test_unsigned_integers_that_float32_rounds(self):
+        model = Adapted()
+        model.register_buffer("words", torch.tensor([2**31 + 1], dtype=torch.uint32))
+        self.assertIn("keeps the buffer words in float32", self.train(model)[2])
+
+    def test_load_into_wider_integers(self):
+        loaded = Adapted(1)
+        loaded.base.codes = loaded.base.codes.long()
+        tributary.load(self.train(Adapted())[0], loaded, nats=self.cluster.nats)
+        self.assertEqual(loaded.base.codes.tolist(), Adapted().base.codes.tolist())
+
+    def test_learner_warns_of_integers_that_are_or_become_too_large(self):
+        for bound, name in (2**31, "codes"), (100, "key"):
+            model = Adapted(bound=bound)
+            inner = torch.optim.SGD(model.parameters(), lr=0.01)
+            with self.assertLogs("tributary", "WARNING") as logs:
+                learner = tributary.DiLoCo(model, inner, next(NAMES), every=2, fragments=1, overlap=0, steps=2, ranks=1, nats=self.cluster.nats)
+                while not learner.ended:
+                    model(torch.ones(9)).mean().backward()
+                    model.base.key.fill_(2**24 + 1)
+                    inner.step()
+            self.assertEqual("".join(logs.output).count(f"keeps the buffer base.{name} in float32"), 1)
+
+    def test_clients_and_nodes_warn_and_keep_given_integers(self):
+        def make_client(seed):
+            return tributary.TorchClient(Adapted(seed), lambda model, config: {"examples": 1})
+
+        for job in {"federated": {"clients": 2, "rounds": 1}}, {"decentralized": {"rule": "atc", "nodes": 3, "rounds": 1}}:
+            with self.assertLogs("tributary", "WARNING") as logs:
+                tributary.simulate(make_client, dir=self.cluster.path(next(NAMES)), **job)
+            self.assertRegex("".join(logs.output), r"base.codes from \S+ has integers that float32 cannot hold")
+        client = make_client(1)
+        client.set_parameters(make_client(0).get_parameters())
+        self.assert_same(client.model, Adapted(0))
+
+
+def with_base(model, seed=0):
+    model.base = Adapted(seed).base
+    model.base.codes = model.base.codes.contiguous()
+    return model
+
+
+class GroupsAndFrameworks(Groups):
+    def run_job(self, model, job, **options):
+        opt = tributary.wrap(model, adamw(model), job, steps=3, ranks=2, nats=self.nats, **options)
+        train(model, opt, opt.loader(TOKENS, 2, seed=0))
+        return opt
+
+    def assert_equal(self, got, want):
+        torch.testing.assert_close(got.state_dict(), want.state_dict(), rtol=0, atol=0)
+
+    def assert_packing_changes_nothing(self, name, make, fit):
+        """fit(model, job, settings) trains a bfloat16 model with a base."""
+        packed, plain, loaded = (with_base(make(), seed).bfloat16() for seed in (0, 0, 1))
+        with self.assertLogs("tributary", "WARNING") as logs:
+            logging.getLogger("tributary").warning("")  # assertLogs needs one record.
+            with mock.patch.object(Session, "push", autospec=True, side_effect=Session.push) as push:
+                fit(packed, name, {"encoding": "native", "chunk": 32})
+        self.assertNotIn("buffer", "".join(logs.output))
+        if not torch.distributed.is_initialized() or torch.distributed.get_rank() == 0:
+            session = push.call_args.args[0]
+            self.assertTrue(session._packs)
+            self.assertNotIn("base.codes", dict(session._tensors))
+        with unpacked():
+            fit(plain, f"{name}-unpacked", {"encoding": "native", "chunk": 32})
+        tributary.load(name, loaded, nats=self.nats)
+        self.assert_equal(packed, plain)
+        self.assert_equal(loaded, plain)
+
+    @in_group(2)
+    def test_fully_shard_loads_the_exact_base_and_warns_of_another(self):
+        with self.assertLogs("tributary", "WARNING") as logs:
+            self.run_job(shard(with_base(llama(), torch.distributed.get_rank())), "sharded")
+        self.assertIn("different values in the buffer base.", "".join(logs.output))
+        loaded = shard(with_base(llama(), 5))
+        tributary.load("sharded", loaded, nats=self.nats)
+        self.assert_equal(loaded.base, Adapted().base)
+
+    @long
+    @in_group(2)
+    def test_ddp(self):
+        def fit(model, job, settings):
+            self.run_job(torch.nn.parallel.DistributedDataParallel(model), job, settings=settings)
+
+        self.assert_packing_changes_nothing("ddp", llama, fit)
+
+    @long
+    def test_trainer(self):
+        from llama import Trainer, arguments, collate, examples
+
+        def fit(model, job, settings, **options):
+            args = arguments(self.cluster.path(job), max_steps=3, save_steps=2)
+            options.update(nats=self.nats, settings=settings)
+            Trainer(model, args, train_dataset=examples(), data_collator=collate, job=job, ranks=2, job_options=options).train()
+
+        self.assert_packing_changes_nothing("trainer", llama, fit)
+        model = with_base(llama())
+        with self.assertLogs("tributary", "WARNING") as logs:
+            fit(model, "trainer-stores", {}, store=model.base)
+        self.assertIn("keeps the buffer base.codes in float32", "".join(logs.output))
+
+    @long
+    @unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")
+    def test_lightning(self):
+        import lit
+
+        def fit(model, job, settings):
+            trainer = lit.trainer(self.cluster.path(job), max_epochs=2, precision="bf16-true")
+            tributary.lightning.adopt(trainer, job, ranks=2, nats=self.nats, settings=settings).fit(model)
+
+        self.assert_packing_changes_nothing("lightning", lit.Module, fit)
 
 
 if __name__ == "__main__":

@@ -3,20 +3,19 @@
 import logging
 import math
 import os
-import tempfile
 from typing import Iterator, Optional
 
 import numpy as np
 import torch
 
-from ._launch.exporting import export
+from ._launch.exporting import temporary_export
 from ._checks.training.changes import followed
-from ._loop.sharded import fill, refuse_sharded, sharded_site
+from ._loop.sharded import StandIn, fill, refuse_sharded, sharded_site
 from ._loop.store import OUTSIDE
 from ._tables.exported import ALL_DTYPES, ModelFile, StoredRows, table_names
 from ._tables.tables import connect_reader, modules_for
 from .errors import Halted, JobDiffers, Running
-from .model import own_name, real, set_value, unwrap
+from .model import is_wire_type, own_name, real, set_value, unwrap
 from .worker import PROTOCOL, Worker, flags
 
 log = logging.getLogger("tributary")
@@ -33,10 +32,9 @@ def _install(model: torch.nn.Module, job: str, tensors: dict[str, torch.Tensor])
     for name, t in theirs.items():
         if t.dtype == torch.bfloat16 and not isinstance(mine[name], torch.nn.Parameter) and torch.equal(mine[name].to("cpu", t.dtype), t):
             continue  # A constant buffer, such as position ids, keeps the digits that bfloat16 lacks.
-        if t.dtype == mine[name].dtype and t.dtype not in (torch.float32, torch.bfloat16):
-            mine[name].copy_(t)  # A quantized base has its own types.
-            continue
-        set_value(mine[name], t if t.dtype == mine[name].dtype else t.float())
+        if isinstance(model, StandIn) and not is_wire_type(t):  # A quantized base has its own types.
+            mine[name].data = torch.empty_like(t)
+        set_value(mine[name], t.float() if t.dtype == torch.bfloat16 != mine[name].dtype else t)
 
 
 def _warn_of_extra_layers(model: torch.nn.Module, job: str, names: set[str]) -> None:
@@ -140,9 +138,8 @@ def _load(job: str, model: torch.nn.Module, connection: dict) -> int:
 
 def _read_checkpoint(job: str, model: torch.nn.Module, connection: dict) -> int:
     """Implements `load` for a job whose shards cannot send one step of the model."""
-    with tempfile.TemporaryDirectory() as folder:  # The file's pages outlive its name.
-        step = export(os.path.join(folder, "model.safetensors"), job, **connection)
-        tensors = ModelFile(os.path.join(folder, "model.safetensors"), ALL_DTYPES).tensors
+    with temporary_export(job, connection) as (file, step):
+        tensors = ModelFile(file, ALL_DTYPES).tensors
     tables = {name: StoredRows(name, tensors.pop(f"{name}.ids"), tensors.pop(f"{name}.rows")) for name in table_names(tensors)}
     for name, module in modules_for(model, job, {name: t.rows.shape[1] for name, t in tables.items()}).items():
         module._serve(tables[name])
@@ -157,8 +154,8 @@ def read_model(job: str, model: torch.nn.Module, connection: dict, as_worker: bo
     with Follower(model, job, Worker(flags(**connection))) as reader:
         reader._worker.greet()
         answer = reader._worker.ask("load", name=job, as_worker=as_worker, protocol=PROTOCOL)
-        if answer.get("stores_base") and not as_worker:  # Only checkpoints have a quantized base.
-            return _read_checkpoint(job, model, connection)
-        connect_reader(model, job, answer, connection)
-        reader._take(answer)
-        return reader.version
+        if as_worker or not answer.get("stores_base"):
+            connect_reader(model, job, answer, connection)
+            reader._take(answer)
+            return reader.version
+    return _read_checkpoint(job, model, connection)  # Only checkpoints have a quantized base.

@@ -1,12 +1,15 @@
 """Saves a job's model from a script."""
 
+import contextlib
 import json
 import logging
 import os
+import shutil
 import subprocess
-from typing import Optional, Union
+from typing import IO, Iterator, Optional, Union
 
 from .._base.arguments import job_name
+from .._base.scratch import scratch_file
 from ..errors import TributaryError
 from ..worker import flags
 from .launch import server_program
@@ -40,20 +43,61 @@ def export(
             step are omitted.
         state: Whether to add the optimizer's state.
     """
-    command = [
-        "tributary",
-        "model",
-        *flags(out=os.path.abspath(file), nats=nats, join=join, token=token, creds=creds, ca=ca),
-        job_name(job),
-    ]
-    command += ["--json", *([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
+    command = _command(os.path.abspath(file), job, dict(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    command += [*([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
     run = subprocess.run(command, executable=server_program(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
-    if run.returncode:
-        said = run.stderr.strip().rpartition("\n")[2].removeprefix("tributary: ")
+    _report(job, run.returncode, run.stderr)
+    return int(json.loads(run.stdout)["step"])
+
+
+@contextlib.contextmanager
+def temporary_export(job: str, connection: dict) -> Iterator[tuple[str, int]]:
+    """Is like `export` to a `scratch_file`. It yields the file's path and the step number."""
+    with contextlib.ExitStack() as files:
+        errors = files.enter_context(open(files.enter_context(scratch_file(0)), "r+", encoding="utf-8"))
+        command = _command("-", job, connection)
+        with subprocess.Popen(
+            command, executable=server_program(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors
+        ) as run:
+            assert run.stdout is not None
+            try:
+                path = files.enter_context(_received(run.stdout))
+            except BaseException:
+                run.kill()
+                raise
+        errors.seek(0)
+        messages = errors.read()
+        _report(job, run.returncode, messages)
+        result = next(line for line in reversed(messages.splitlines()) if '"digest":' in line)
+        yield path, int(json.loads(result)["step"])
+
+
+@contextlib.contextmanager
+def _received(stream: IO[bytes]) -> Iterator[str]:
+    """Yields the path of a temporary copy of a stream in the safetensors format, whose header gives its size."""
+    length = stream.read(8)
+    header = stream.read(int.from_bytes(length, "little"))
+    size = 0
+    with contextlib.suppress(ValueError):  # If the stream ends early, its writer reports the reason.
+        size = max(entry.get("data_offsets", [0])[-1] for entry in json.loads(header).values())
+    with scratch_file(size) as path:
+        with open(path, "wb") as file:
+            file.write(length + header)
+            shutil.copyfileobj(stream, file)
+        yield path
+
+
+def _command(out: str, job: Optional[str], connection: dict) -> list[str]:
+    return ["tributary", "model", *flags(out=out, **connection), job_name(job), "--json"]
+
+
+def _report(job: Optional[str], code: int, messages: str) -> None:
+    """Raises the command's error, or logs its warnings."""
+    if code:
+        said = messages.strip().rpartition("\n")[2].removeprefix("tributary: ")
         raise TributaryError(
-            f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {run.returncode}'}"
+            f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {code}'}"
         )
-    for line in run.stderr.splitlines():
+    for line in messages.splitlines():
         if warning := line.partition("warning: ")[2]:
             log.warning("%s", warning)
-    return int(json.loads(run.stdout)["step"])

@@ -1,5 +1,6 @@
 """Reads a table from an export and the files of changed rows that follow it, and passes saved rows to a new job."""
 
+import contextlib
 import json
 import os
 import zlib
@@ -7,6 +8,7 @@ from typing import Any, Optional, Sequence
 
 import torch
 
+from .._base.scratch import scratch_file
 from ..errors import Invalid
 from .exported import ModelFile, StoredRows, optimizer_state
 
@@ -135,6 +137,37 @@ def original(stored: StoredRows) -> Optional[str]:
         and ModelFile.identify(os.stat(path)) == identity
     )
     return path if same else None
+
+
+class InitialRows:
+    """The files from which the tables of a new job start. Rows that no export has get a temporary file."""
+
+    def __init__(self, tables: dict[str, StoredRows]) -> None:
+        self._tables = tables
+        self._files = contextlib.ExitStack()
+        self._temporary: dict[str, StoredRows] = {}
+
+    def request(self) -> dict:
+        """Returns further fields of the request `open`. The temporary files that they name are empty until `write`."""
+        sources = {}
+        size = 0  # Empty files take no room yet, so each file counts together with those before it.
+        for name, stored in self._tables.items():
+            file = original(stored)
+            if file is None:
+                size += sum(t.numel() * max(4, t.element_size()) for t in stored.tensors().values())
+                file = self._files.enter_context(scratch_file(size))
+                self._temporary[file] = stored
+            sources[name] = {"file": file, "table": stored.name, "slots": stored.slots}
+        return {"initial_rows": sources} if sources else {}
+
+    def write(self) -> None:
+        """Fills the temporary files."""
+        for file, stored in self._temporary.items():
+            write_table(file, stored)
+
+    def close(self) -> None:
+        """Removes the temporary files."""
+        self._files.close()
 
 
 def write_table(path: str, stored: StoredRows) -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
-import shutil
-import tempfile
 import threading
 import weakref
 from typing import TYPE_CHECKING, Iterable, Iterator, Optional
@@ -21,7 +19,6 @@ from ..worker import Worker, flags
 from . import sparse_adam
 from .embedding import ROOT_NAME, Table
 from .exported import StoredRows
-from .row_files import original, write_table
 from .row_transfer import RowsGone, lookup
 
 if TYPE_CHECKING:
@@ -90,25 +87,10 @@ class Tables:
         self.anchors = [m.anchor for m in self.modules.values()]
         self._reader: Optional[JobReader] = None
         self._once = WarnOnce()
-        self._scratch: Optional[weakref.finalize] = None  # removes the temporary files of initial rows
 
-    def initial_rows(self) -> dict:
-        """Returns the field of the request `open` that names the files from which the tables of a new job start."""
-        sources: dict[str, dict] = {}
-        folder = None
-        for name, m in self.modules.items():
-            stored = m._source
-            if not isinstance(stored, StoredRows):
-                continue
-            file = original(stored)
-            if file is None:
-                if folder is None:
-                    folder = tempfile.mkdtemp(prefix="tributary-rows-")
-                    self._scratch = weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
-                file = os.path.join(folder, f"{len(sources)}.safetensors")
-                write_table(file, stored)
-            sources[name] = {"file": file, "table": stored.name, "slots": stored.slots}
-        return {"initial_rows": sources} if sources else {}
+    def stored_rows(self) -> dict[str, StoredRows]:
+        """Returns the rows from which the tables of a new job start, by the names of the tables."""
+        return {name: m._source for name, m in self.modules.items() if isinstance(m._source, StoredRows)}
 
     def add_to(self, settings: dict, groups: list[dict]) -> None:
         """Adds the tables to the job's settings, and their anchors to torch's groups for zero_grad and GradScaler."""
@@ -159,8 +141,6 @@ class Tables:
 
     def connect(self, member: Member) -> None:
         """Makes the modules read through the optimizer's session."""
-        if self._scratch is not None:
-            self._scratch()
         for name, m in self.modules.items():
             if isinstance(m._source, JobRows) and m._source.job != member.job:
                 log.warning(

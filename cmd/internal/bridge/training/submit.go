@@ -156,6 +156,11 @@ func (s *submitter) submit(ctx context.Context, auth authority.Authority, spec *
 // completeFirst adds all that follows the parameters to a new job's initial values. The caller closes files.
 func (s *submitter) completeFirst(first *admin.First, files *export.Initial, rec *job.Record, q *Description) error {
 	memory := first.Params
+	if len(q.InitialRows) > 0 { // On demand, the first read also makes the parent write the files of its rows.
+		if _, err := memory.ReadAt(nil, 0); err != nil {
+			return err
+		}
+	}
 	if len(q.TensorState) > 0 {
 		if err := addTensorState(first, rec, q.TensorState); err != nil {
 			return err
