@@ -13,6 +13,7 @@ import unittest
 import torch
 
 import tributary
+from tributary._checks.training.loop_checks import EVENTS
 from tributary._moved import MOVED
 
 PACKAGE = pathlib.Path(tributary.__file__).parent
@@ -54,6 +55,15 @@ class Structure(unittest.TestCase):
             for target in imports(module):
                 self.assertIn(target, TREES.keys(), f"{module} must import it from its present place")
                 self.assertLessEqual(row[module.partition(".")[0]], row[target.partition(".")[0]], f"{module} imports {target}")
+
+    def test_modules_only_report_events_to_the_checks(self):
+        """Each read of `.checks` must name an event at once, so that an alias cannot hide the use of a single check."""
+        reaches = []
+        for module in sorted(TREES.keys() - {"batches", "torch"}):  # These two are older than the events.
+            reads = [x for x in ast.walk(TREES[module]) if isinstance(x, ast.Attribute) and isinstance(x.ctx, ast.Load)]
+            receivers = {x.value for x in reads if x.attr in EVENTS}
+            reaches += [f"{module}:{x.lineno}" for x in reads if x.attr == "checks" and x not in receivers]
+        self.assertEqual(reaches, [], "report an event of _checks/training/check.py instead")
 
     def test_imports_have_no_cycle(self):
         order = graphlib.TopologicalSorter({module: set(imports(module)) for module in TREES}).static_order()

@@ -112,8 +112,7 @@ class Ranked(Form):
         while True:
             rank = self._outer.unit[0]
             step = first + self.step
-            if self._loop.checks.recipe.is_due:
-                self._loop.checks.recipe.note_data(data.describe(first, self._every))
+            self._loop.checks.data_planned(lambda: data.describe(first, self._every))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
                 self._loop.checks.batch(batch, "sampler")

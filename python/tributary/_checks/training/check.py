@@ -1,10 +1,18 @@
 """The events of a training loop that a check can observe."""
 
-from typing import NamedTuple, Optional, Sequence, SupportsFloat
+from typing import Callable, NamedTuple, Optional, Sequence, SupportsFloat
 
 import torch
 
 from ..._loop.due import Assignment
+
+
+class Data(NamedTuple):
+    """What a loader knows about a step."""
+
+    batches: int  # of one process for one rank
+    size: Optional[int] = None  # of a batch; None if it varies, or is unknown
+    epoch_steps: Optional[float] = None
 
 
 class Push(NamedTuple):
@@ -21,6 +29,12 @@ class Check:
     The processes of a group reach `assigned`, `pulled`, `before_push` and `sending` together, so these may communicate.
     """
 
+    def epochs_planned(self, epoch_of: Callable[[int], int]) -> None:
+        """A trainer, which does not use `Optimizer.epochs`, has joined. `epoch_of` returns the epoch of a step."""
+
+    def clipping_reported(self) -> None:
+        """A trainer has warned that the user's code clips the gradients of each rank."""
+
     def assigned(self, work: Assignment) -> None:
         """An assignment has arrived, and the model does not have its values yet."""
 
@@ -29,6 +43,9 @@ class Check:
 
     def pulled(self) -> None:
         """The assignment is due, or the job has ended."""
+
+    def data_planned(self, describe: Callable[[], Data]) -> None:
+        """A trainer is about to load batches. `describe` computes the data of the job's first step."""
 
     def placed(self, devices: set[torch.device]) -> None:
         """The process's first unit has found the model on these devices."""

@@ -5,7 +5,7 @@ import logging
 import os
 import pathlib
 import signal
-from typing import Optional, SupportsFloat
+from typing import Callable, Optional, SupportsFloat
 
 from ..._loop.description import JobDescription
 from ..._loop.devices import kernels_are_deterministic
@@ -59,7 +59,7 @@ class Drill(Check):
         order = json.loads(os.environ.get(VARIABLE) or "{}")
         self.steps: list[int] = order.get("steps", [])
         self._folder = DrillFolder(order.get("folder", ""))
-        self.takeover = Takeover(member, rates, self._folder, self.steps, description.options["settings"])
+        self._takeover = Takeover(member, rates, self._folder, self.steps, description.options["settings"])
         self._member = member
         self._due = member.due
         self._tensors = tensors
@@ -71,6 +71,9 @@ class Drill(Check):
     def _file(self, *parts: object) -> pathlib.Path:
         return self._folder / ".".join(map(str, (self._member.job, *parts)))
 
+    def epochs_planned(self, epoch_of: Callable[[int], int]) -> None:
+        self._takeover.epoch_of = epoch_of
+
     def pulled(self) -> None:
         """Checks the steps after the first pull, and reports a step once all its ranks have passed."""
         if self.steps and self._due.pulls == 1 and not self._due.ended:
@@ -78,7 +81,7 @@ class Drill(Check):
         if self._compared is not None:
             self._report(self._compared)
         if self._due.ended:
-            self.takeover.job_ended()
+            self._takeover.job_ended()
 
     def _report(self, step: int) -> None:
         if self._due.steps_done <= step:
@@ -128,8 +131,8 @@ class Drill(Check):
     def before_push(self, push: Push) -> None:
         if self._due.step in self.steps and not self._due.phase:
             self._kill_or_compare(push.loss, push.null)
-        if self.takeover.pending:
-            self.takeover.before_push()
+        if self._takeover.pending:
+            self._takeover.before_push()
 
     def _kill_or_compare(self, loss: Optional[SupportsFloat], null: bool) -> None:
         """Ends the process at a step of the drill, unless it is a successor that has computed the same unit."""

@@ -56,6 +56,9 @@ class GradientCheck(Check):
             if grad is not None:
                 self._left[name] = _stamp(grad), _norm(grad)
 
+    def clipping_reported(self) -> None:
+        self.close()
+
     def computed(self, follows: bool) -> None:
         if not self._hooks:
             return

@@ -30,14 +30,13 @@ EVENTS = [name for name in vars(Check) if not name.startswith("_")]
 
 
 class LoopChecks(Check):
-    """All checks of one loop. Those that loaders and the adapters of frameworks also talk to are attributes."""
+    """All checks of one loop. Only batches.py and torch.py use single checks; other modules report events."""
 
     def __init__(
         self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes, rates: Rates
     ) -> None:
         self.backward_steps = BackwardSteps(member, tensors)
         self.unseeded = UnseededUnits(member, description, tensors)
-        self.gradients = GradientCheck(member, tensors.named_parameters)
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
         self.streams = CoarseState(member, description)
@@ -48,7 +47,7 @@ class LoopChecks(Check):
             self.backward_steps,
             Habits(member, tensors, rates),
             self.unseeded,
-            self.gradients,
+            GradientCheck(member, tensors.named_parameters),
             GroupGradients(member, tensors),
             Overflows(member),
             self.drill,

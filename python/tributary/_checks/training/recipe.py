@@ -3,21 +3,13 @@
 import contextlib
 import sys
 import weakref
-from typing import NamedTuple, Optional, Sequence, Sized
+from typing import Callable, Optional, Sequence, Sized
 
 from ..._base.progress_bars import end_line_of_bar
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.rates import Rates
-from .check import Check
-
-
-class Data(NamedTuple):
-    """What a loader knows about a step."""
-
-    batches: int  # of one process for one rank
-    size: Optional[int] = None  # of a batch; None if it varies, or is unknown
-    epoch_steps: Optional[float] = None
+from .check import Check, Data
 
 
 def size_of(batches: Sequence[object]) -> Optional[int]:
@@ -52,6 +44,10 @@ class Recipe(Check):
         self._data = data
         if loader is not None:
             self._loaders.add(loader)
+
+    def data_planned(self, describe: Callable[[], Data]) -> None:
+        if self.is_due:
+            self.note_data(describe())
 
     def sending(self) -> None:
         """Describes the job if its first unit is about to leave."""

@@ -38,7 +38,7 @@ class Takeover:
 
     Attributes:
         pending: Whether `before_push` has anything left to do.
-        epoch_of: Returns the epoch of a step. An adapter sets it if its loop does not use `Optimizer.epochs`.
+        epoch_of: Returns the epoch of a step, if the loop does not use `Optimizer.epochs`.
     """
 
     def __init__(self, member: Member, rates: Rates, folder: DrillFolder, steps: list[int], settings: dict) -> None:
