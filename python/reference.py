@@ -5,6 +5,7 @@ It parses the source instead of importing it, so the page does not depend on whi
 
 import ast
 import copy
+import itertools
 import pathlib
 import re
 from typing import Optional, Union
@@ -68,9 +69,12 @@ def definition(module: str, name: str) -> Definition:
 
 
 def parameters(function: ast.FunctionDef) -> str:
-    """Returns the parameters with their defaults, without `self` and annotations."""
+    """Returns the parameters with their defaults, without `self`, private keywords and annotations."""
     arguments = copy.deepcopy(function.args)
     arguments.args = [a for a in arguments.args if a.arg != "self"]
+    public = [not a.arg.startswith("_") for a in arguments.kwonlyargs]
+    arguments.kwonlyargs = list(itertools.compress(arguments.kwonlyargs, public))
+    arguments.kw_defaults = list(itertools.compress(arguments.kw_defaults, public))
     for node in ast.walk(arguments):
         if isinstance(node, ast.arg):
             node.annotation = None

@@ -10,6 +10,9 @@ class Reference(unittest.TestCase):
     def test_page_is_current(self):
         self.assertEqual(reference.PAGE.read_text(encoding="utf-8"), reference.page(), "run python3 python/reference.py, and look at what changed")
 
+    def test_private_arguments_are_hidden(self):
+        self.assertNotRegex(reference.page(), r"(\(|, )\**_\w+[=,)]")
+
     def test_texts_must_match_the_signatures(self):
         texts = reference.read_texts()
         step = texts["Optimizer.step"]
