@@ -17,7 +17,6 @@ ROOT, ME = pathlib.Path(__file__).parent, os.environ["MACHINE"]
 
 def save(value):
     if not (ROOT / "leader").is_symlink():
-        time.sleep(2)  # The other launchers hear of a leader within a second.
         (ROOT / "leader").symlink_to(f"{ME} {os.getpid()}")
         while not (ROOT / "go").exists():
             time.sleep(0.05)
@@ -122,6 +121,7 @@ class LastSave(Machines):
         self.write("loop")
         run = self.unlisted("--notice", "1h")
         self.leader()
+        self.says(run, "the job has ended; waiting for")  # The launcher now knows of the leader.
         run.terminate()
         self.says(run, "waiting for its leading process to save")
         (self.dir / "go").touch()
@@ -155,6 +155,7 @@ class LastSave(Machines):
         self.write(kind, script)
         launchers = [self.launch(0), self.launch(1), self.launch(2, "-n", "0")]
         lost, _ = self.leader()
+        self.says(launchers[1] if lost is launchers[0] else launchers[0], "waiting for the last save")
         lost.lose_power()
         return [launcher for launcher in launchers if launcher is not lost]
 
