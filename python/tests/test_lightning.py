@@ -129,6 +129,15 @@ class Lightning(Launch):
 
         self.assert_close(fit(Fused(), "external"), fit(Fused(), "servers"))
 
+    def test_own_clipping_gets_one_warning(self):
+        class Clipping(lit.Module):
+            def configure_gradient_clipping(self, *_, **__):
+                torch.nn.utils.clip_grad_norm_(self.parameters(), 0.01)
+
+        with logged() as lines:
+            tributary.lightning.adopt(lit.trainer(self.dir, max_epochs=1), "clips", ranks=2).fit(Clipping())
+        self.assertEqual(["configure_gradient_clipping" in line for line in lines if "gradient" in line], [True])
+
     def test_the_job_gets_the_loss_under_a_scaler(self):
         plugin = lit.pl.plugins.MixedPrecision("16-mixed", "cpu", torch.amp.GradScaler("cpu", init_scale=64.0))
         trainer = lit.trainer(self.dir / "scaled", max_epochs=1, gradient_clip_val=None, plugins=[plugin])
