@@ -6,6 +6,7 @@ import json
 import logging
 import multiprocessing
 import os
+import pkgutil
 import shutil
 import signal
 import socket
@@ -45,7 +46,7 @@ class SameOutputs:
             type(self).calm = self.outputs("calm")
         self.assertEqual((self.calm["step"], self.calm["best"]), (18, 9))
 
-    def fork(self, count, *faults, job=None, folder=".", env={}, **options):
+    def fork(self, count, *faults, job=None, folder=".", env={}, killed=0, **options):
         """Runs the script in some processes, and returns their warnings."""
         job, folder = job or self.job, self.dir / folder
         folder.mkdir(exist_ok=True)
@@ -75,7 +76,7 @@ class SameOutputs:
             self.cluster.serve("ps-1")
             (folder / "rollback done").touch()
         until(have_ended)
-        killed = len({*faults} - {"rollback"})
+        killed += len({*faults} - {"rollback"})
         self.assertCountEqual([p.exitcode for p in processes], [-signal.SIGKILL] * killed + [0] * (count - killed))
         return (folder / "log").read_text()
 
@@ -163,6 +164,29 @@ class Trainer(SameOutputs, Launch):
         tokens = 18 * 2 * 4 * 4
         self.assertEqual([self.calm["history"][-1][key] for key in ("num_input_tokens_seen", "total_flos")], [tokens, 6 * 65 * tokens])
         self.assertEqual([entry["step"] for entry in self.calm["history"] if "grad_norm" in entry], [*range(2, 20, 2)])
+
+    def test_a_kill_in_a_rerun_leaves_the_checkpoint_whole(self):
+        def killed_after_opening(name, write):
+            def tear(content, path, *args, **kwargs):
+                if os.path.basename(str(path)) == name:
+                    open(path, "w").close()
+                    os.kill(os.getpid(), signal.SIGKILL)
+                write(content, path, *args, **kwargs)
+
+            return tear
+
+        self.fork(1)
+        folder = self.dir / "out/checkpoint-18"
+        files = sorted(folder.iterdir())
+        writers = {"model.safetensors": "safetensors.torch.save_file", "optimizer.pt": "torch.save", "rng_state.pth": "torch.save",
+                   "trainer_state.json": "transformers.TrainerState.save_to_json"}
+        for name, writer in writers.items():
+            with mock.patch(writer, killed_after_opening(name, pkgutil.resolve_name(writer))):
+                self.fork(1, killed=1)
+            self.assertEqual([file.name for file in files if not file.stat().st_size], [])
+        (self.dir / "outputs.json").unlink()
+        self.assert_calm(self.fork(1))
+        self.assertEqual(sorted(folder.iterdir()), files)
 
     @long
     def test_ddp_group_trains_and_then_repeats_the_end(self):

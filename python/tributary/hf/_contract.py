@@ -12,8 +12,11 @@ CONTRACT = Contract(
         "Trainer": (
             # The adapter replaces these methods.
             "_inner_training_loop",
+            "_save",
             "_save_checkpoint",
             "_save_optimizer_and_scheduler",
+            "_save_rng_state",
+            "_save_scaler",
             "create_accelerator_and_postprocess",
             # It writes these attributes.
             "_created_lr_scheduler",

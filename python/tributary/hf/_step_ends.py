@@ -236,7 +236,7 @@ class StepEnds:
         trainer.control.should_log = False
         trainer.control.should_evaluate |= asked.should_evaluate
         trainer.control.should_save |= asked.should_save
-        with self._guard("the evaluation and the save"):
+        with self._guard("the evaluation and the save"), replacing(trainer, _repeats_save=True):
             self._obey()
 
     def _guard(self, what: str) -> ContextManager[None]:
