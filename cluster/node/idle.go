@@ -62,7 +62,11 @@ func asksCoordinator(m *wire.Message) bool {
 
 // reads reports whether m is a request that reactivates an idle shard.
 func reads(m *wire.Message) bool {
-	return m.Kind == wire.Pull || m.Kind == wire.Lookup || m.Kind == wire.Scan || m.Kind == wire.AskDelta || m.Kind == wire.AskState
+	switch m.Kind {
+	case wire.Pull, wire.Lookup, wire.Scan, wire.AskDelta, wire.AskState, wire.AskStatePiece:
+		return true
+	}
+	return false
 }
 
 // past returns the ledger state of a job that has finished and is not halted, and nil for any other job.

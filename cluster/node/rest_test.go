@@ -276,3 +276,25 @@ func TestRestingJobTellsAddress(t *testing.T) {
 		t.Error("nobody answers")
 	}
 }
+
+// A script that repeats its last save may ask for the ranks' states long after it has read the model.
+func TestIdleJobGivesStates(t *testing.T) {
+	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
+	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
+	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
+	n, stop := h.start("ps-1")
+	defer stop()
+	h.submit("done", 2)
+	if err := h.train("w1"); !errors.Is(err, client.ErrDone) {
+		t.Fatal(err)
+	}
+	h.await("the job is idle", func() bool { return h.resting(n) })
+	conn := h.dial("reader")
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	states, err := client.Reader{Data: conn, Control: conn}.FetchStates(ctx, h.pipe, 1)
+	if err != nil || len(states.Heads) != 1 {
+		t.Errorf("the states are %v, with the error %v", states, err)
+	}
+}
