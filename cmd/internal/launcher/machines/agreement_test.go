@@ -64,6 +64,30 @@ func TestNewcomerHasNoVoteForItself(t *testing.T) {
 	}
 }
 
+// The three brokers are cut off from each other. Then h2 hears a replacement for h0 from the side of h1, and one for h1
+// from the side of h0. If both were admitted, each side would have a majority.
+func TestTwoReplacementsDoNotFormTwoMajorities(t *testing.T) {
+	for seed := range uint64(20) {
+		w := newWorld(t, seed, 3)
+		w.startAll()
+		w.awaitTraining()
+		for _, left := range []string{"h0", "new1"} {
+			w.cut(left, "h1", time.Minute)
+			w.cut(left, "new0", time.Minute)
+		}
+		w.cut("h2", "h0", time.Minute)
+		w.cut("h2", "h1", time.Minute)
+		w.pass(Silence + time.Second)
+		first := w.start(List{"new0", "h1", "h2"}, 0)
+		second := w.start(List{"h0", "new1", "h2"}, 1)
+		w.pass(3 * time.Second)
+		if first.own.hasStarted() && second.own.hasStarted() {
+			w.fail("with the seed %d, both replacements were admitted", seed)
+		}
+		w.recover()
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	w := newWorld(t, 1, 3)
 	w.start(w.list, 0)

@@ -90,11 +90,23 @@ func (a *agreement) admitted() bool {
 	for place, c := range a.contacts {
 		voter := a.view[place]
 		founder := a.view.Any(func(s State) bool { return slices.Contains(s.Founders, voter.Started) })
-		if c.vote == granted && c.host == voter.Host && (founder || a.holders.continues(place, voter)) {
+		if c.vote == granted && c.host == voter.Host && (founder || a.holders.continues(place, voter)) && !a.isContested(place) {
 			votes++
 		}
 	}
 	return votes >= a.view.Majority()
+}
+
+// isContested reports whether a relay grants a place to a rival of its holder. The holder then has no vote, because it
+// may have been replaced a moment ago. Two such holders could each form a majority with the other's replacement.
+func (a *agreement) isContested(place int) bool {
+	return slices.ContainsFunc(a.contacts, func(c contact) bool {
+		if c.states == nil {
+			return false
+		}
+		s := c.states[place]
+		return s.isPresent() && !s.hasStarted() && !s.Locked && s.Host != a.view[place].Host
+	})
 }
 
 // adopt starts a new term of this launcher's place, with the plan.
