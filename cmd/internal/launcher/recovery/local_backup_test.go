@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -88,6 +89,34 @@ func TestLocalBackupsAreHourlyAndFollowTheHistory(t *testing.T) {
 		b.Update(func(s *machines.State) { s.Phase = machines.Closing })
 		if b.backups.KeepLast(r.Context(), r.cluster()); b.backupStep() != 43 {
 			r.Errorf("after the stop, b has step %d", b.backupStep())
+		}
+	})
+}
+
+// countedReads counts the pieces of checkpoint files that are requested from one server.
+type countedReads struct {
+	*run
+	server string
+	pieces atomic.Int64
+}
+
+func (c *countedReads) Ask(ctx context.Context, server, what string, req []byte, out any) error {
+	if server == c.server && what == "file-read" && req != nil {
+		c.pieces.Add(1)
+	}
+	return c.run.Ask(ctx, server, what, req, out)
+}
+
+func TestLocalBackupFetchesOnlyTheMissingParts(t *testing.T) {
+	inRun(t, 4, func(r *run) {
+		r.submit()
+		r.trains(0, 13)
+		for place, m := range r.machines {
+			own := &countedReads{run: r, server: machines.ServerName(place)}
+			r.check(m.backups.write(r.Context(), Cluster{Store: r.store, Servers: own}, "fit", func(string) {}))
+			if has, read := len(r.files("gen-*-10.shard-*.db", place)), int(own.pieces.Load()); has == 0 || read != has {
+				r.Errorf("%s has %d parts of one piece each, and has read %d of them from its own server", m.Name(), has, read)
+			}
 		}
 	})
 }
