@@ -34,8 +34,8 @@ type Checkpoint struct {
 	// Received, if set, returns [comm.Received] for the connection of Ask. A request then does not time out while its
 	// answer is arriving.
 	Received func() uint64
-	// Nearest, if set, names the server that is asked first for the files that it has.
-	Nearest string
+	// LocalDir, if set, is the job's folder of a server on this machine. [Checkpoint.Copy] prefers its intact files.
+	LocalDir string
 
 	// [Checkpoint.Open] sets these fields.
 	State *ledger.State // The checkpoint is State.Newest().
@@ -85,9 +85,6 @@ func (c *Checkpoint) open(ctx context.Context, a authority.Authority) (err error
 	defer cancel()
 	if c.servers, err = Nodes(limited, a); err != nil {
 		return err
-	}
-	if i := slices.Index(c.servers, c.Nearest); i > 0 {
-		c.servers = slices.Concat(c.servers[i:], c.servers[:i])
 	}
 	decided, err := ReadDecided(limited, a, c.Record.Name, ledger.State{Keep: c.Plan.Checkpoints})
 	if err != nil {

@@ -38,6 +38,10 @@ func (c *Checkpoint) sectionBytes(k, entry int) int {
 
 // Copy writes the bytes of file k to w.
 func (c *Checkpoint) Copy(ctx context.Context, k int, w io.Writer) error {
+	if local := c.openLocal(ctx, k); local != nil {
+		defer local.Close()
+		return copyLocal(ctx, local, w)
+	}
 	r := readAhead{c: c, links: &c.links}
 	defer r.started.Clear()
 	for at, size := int64(0), c.Files[k].Size; at < size; at += checkpoint.PieceLen {

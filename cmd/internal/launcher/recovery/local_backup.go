@@ -214,7 +214,7 @@ func (k *LocalBackups) write(ctx context.Context, c Cluster, name string, progre
 		return err
 	}
 	files := &admin.Checkpoint{Ask: c.Servers.Ask, Received: c.Servers.Received, Record: j.Record, Plan: j.Plan,
-		Wait: 30 * time.Second, Progress: progress, Nearest: machines.ServerName(k.m.Place)}
+		Wait: 30 * time.Second, Progress: progress, LocalDir: k.m.Folder.Job(name)}
 	if err := files.Open(ctx, c.Store); err != nil {
 		return err
 	}

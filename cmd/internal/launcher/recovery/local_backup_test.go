@@ -93,15 +93,14 @@ func TestLocalBackupsAreHourlyAndFollowTheHistory(t *testing.T) {
 	})
 }
 
-// countedReads counts the pieces of checkpoint files that are requested from one server.
+// countedReads counts the pieces of checkpoint files that are requested from the servers.
 type countedReads struct {
 	*run
-	server string
 	pieces atomic.Int64
 }
 
 func (c *countedReads) Ask(ctx context.Context, server, what string, req []byte, out any) error {
-	if server == c.server && what == "file-read" && req != nil {
+	if what == "file-read" && req != nil {
 		c.pieces.Add(1)
 	}
 	return c.run.Ask(ctx, server, what, req, out)
@@ -112,11 +111,20 @@ func TestLocalBackupFetchesOnlyTheMissingParts(t *testing.T) {
 		r.submit()
 		r.trains(0, 13)
 		for place, m := range r.machines {
-			own := &countedReads{run: r, server: machines.ServerName(place)}
-			r.check(m.backups.write(r.Context(), Cluster{Store: r.store, Servers: own}, "fit", func(string) {}))
-			if has, read := len(r.files("gen-*-10.shard-*.db", place)), int(own.pieces.Load()); has == 0 || read != has {
-				r.Errorf("%s has %d parts of one piece each, and has read %d of them from its own server", m.Name(), has, read)
+			intact := r.files("gen-*-10.shard-*.db", place)
+			if place == 3 {
+				content, err := os.ReadFile(intact[0])
+				r.check(err)
+				content[len(content)/2]++
+				r.check(os.WriteFile(intact[0], content, 0o644))
+				intact = intact[1:]
 			}
+			servers := &countedReads{run: r}
+			r.check(m.backups.write(r.Context(), Cluster{Store: r.store, Servers: servers}, "fit", func(string) {}))
+			if fetched := int(servers.pieces.Load()); len(intact) == 0 || fetched != 4-len(intact) {
+				r.Errorf("%s has %d of the 4 parts, and has fetched %d", m.Name(), len(intact), fetched)
+			}
+			r.check(m.backups.unpackFile(r.Context(), "fit"))
 		}
 	})
 }
