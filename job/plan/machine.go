@@ -30,7 +30,8 @@ func (p *Pipeline) ExplainMachine(memory int64, machines int) string {
 }
 
 // usualMachineBytes estimates the peak memory of a machine with a server and a worker while no bundle is divided. Only
-// the bundles' means are staged then, whereas [Pipeline.Processes] leaves room for the pushes of all ranks.
+// the bundles' means are staged then, whereas [Pipeline.Processes] leaves room for the pushes of all ranks. The
+// estimate leaves out the checkpoint buffer, which fills only while the disk is slower than the steps.
 func (p *Pipeline) usualMachineBytes() int64 {
 	passing := min(p.usualStaged()/int64(p.Bundle), p.depth()*p.pushedBytes()/int64(p.Servers))
 	if p.StreamsAggregates() {
@@ -38,8 +39,7 @@ func (p *Pipeline) usualMachineBytes() int64 {
 	} else {
 		passing += p.streamBytes()
 	}
-	_, buffer := p.ServerPeak(0, false)
-	return protocol.ProcessBytes(p.serverBytes(passing)*p.replicas()) + protocol.HeapBytes(buffer) + p.bytesBesideServer()
+	return protocol.ProcessBytes(p.serverBytes(passing)*p.replicas()) + p.bytesBesideServer()
 }
 
 // explainUsualMachine returns a further line about the memory of a launcher's job with bundles, and "" for other jobs.
@@ -47,6 +47,10 @@ func (p *Pipeline) explainUsualMachine() string {
 	if !p.launched || !p.Spec.HasBundles() {
 		return ""
 	}
-	return fmt.Sprintf("\na machine with both peaks at about %s, with its checkpoint buffer; the server's figure also leaves room for divided bundles",
-		Rounded(p.usualMachineBytes()))
+	peak := p.usualMachineBytes()
+	text := "\na machine with both peaks at about " + Rounded(peak)
+	if _, buffer := p.ServerPeak(0, false); buffer > 0 {
+		text += fmt.Sprintf(", or at %s if a slow disk fills its checkpoint buffer", Rounded(peak+protocol.HeapBytes(buffer)))
+	}
+	return text + "; the server's figure also leaves room for divided bundles"
 }

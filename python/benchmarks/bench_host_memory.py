@@ -20,7 +20,7 @@ from pathlib import Path
 import testbed
 from switch import Switch, address
 
-MACHINES, PROCESSES, LAYERS, STEPS = 4, 8, 16, 3
+MACHINES, PROCESSES, LAYERS, STEPS = 4, 8, 16, 6
 UNITS = {"kB": 1e3, "MB": 1e6, "GB": 1e9}
 
 
@@ -30,7 +30,10 @@ def train(args: argparse.Namespace) -> None:
 
     size, dtype = args.million * 10**6 // LAYERS, getattr(torch, args.dtype)
     model = torch.nn.ParameterList(torch.ones(size, dtype=dtype) for _ in range(LAYERS))
-    settings = {"timeouts": {"worker": "1m", "failover": "1m", "replace": "2m"}}  # The machines share their cores.
+    settings = {
+        "timeouts": {"worker": "1m", "failover": "1m", "replace": "2m"},  # The machines share their cores.
+        "checkpoint": {"every": 2},  # The run is too short for a timed checkpoint.
+    }
     opt = tributary.Optimizer(model, steps=STEPS, clip=None if args.no_clip else 1.0, settings=settings)
     while not opt.ended:
         gradient = torch.full([size], 1 + sum(opt.unit), dtype=dtype)
