@@ -64,6 +64,20 @@ func TestManualForm(t *testing.T) {
 	}
 }
 
+// A link and the index reach only the first of two sections with one title.
+func TestSectionsDiffer(t *testing.T) {
+	section := regexp.MustCompile(`(?m)^## .*`)
+	for page, text := range pages(t) {
+		seen := map[string]bool{}
+		for _, title := range section.FindAllString(fence.ReplaceAllString(text, ""), -1) {
+			if seen[title] {
+				t.Errorf("%s repeats the heading %q", page, title)
+			}
+			seen[title] = true
+		}
+	}
+}
+
 // codeBlocks returns the page's blocks of code in one language.
 func codeBlocks(text, language string) []string {
 	var blocks []string

@@ -1,6 +1,7 @@
 package jobfile
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -24,15 +25,22 @@ these exceptions:
 `)
 	section := ""
 	for _, f := range Fields() {
-		s, _, nested := strings.Cut(f.Path, ".")
-		if !nested {
-			s = "general"
-		}
-		if s != section {
+		if s := cmp.Or(sectionOf(f.Path), section, "general"); s != section {
 			fmt.Fprintf(&b, "\n## %s\n\n| field | default | range | can change | meaning |\n| --- | --- | --- | --- | --- |\n", s)
 			section = s
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.Path, pagetest.Escape(f.Default), pagetest.Cell(f.Range), f.OnResume(), pagetest.Cell(f.Meaning))
 	}
 	pagetest.Keep(t, "../../docs/reference/job-fields.md", b.String())
+}
+
+// sectionOf returns the section that a field is in or is the head of. It returns "" for a field that stands alone.
+func sectionOf(path string) string {
+	head, _, _ := strings.Cut(path, ".")
+	for _, f := range Fields() {
+		if strings.HasPrefix(f.Path, head+".") {
+			return head
+		}
+	}
+	return ""
 }
