@@ -96,7 +96,8 @@ class Machines(Launch):
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
         self.disks = {}  # the folder of each place whose first machine has gone
-        self.spare_numbers = itertools.count(100)
+        # An earlier run of the same test may have left the disks of its new machines.
+        self.spare_numbers = (n for n in itertools.count(100) if not (self.dir / f"m{n}").exists())
         self.new_hosts(count)
         plain = {"chunk": 256}
         settings = {**plain, "checkpoint": {"every": 10}, **settings}
