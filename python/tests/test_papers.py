@@ -42,13 +42,16 @@ def rows(*kinds):
     found = []
     for line in PAGE.read_text().splitlines():
         cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
-        if len(cells) == 6 and cells[5].startswith("PyTorch") and (cells[1] in kinds or not kinds):
+        if len(cells) != 6 or not cells[5].startswith("PyTorch"):
+            continue
+        kind = "federated" if "TorchClient" in cells[5] else cells[1]  # Such a rule takes no gradients.
+        if kind in kinds or not kinds:
             name, words = re.sub(r"\[`?|`?\]\(.*", "", cells[0]), shlex.split(cells[3].strip("`"))
             settings = dict(after.split("=", 1) for word, after in zip(words, words[1:]) if word == "--set")
             settings = {key: json.loads(x) if re.fullmatch(r"[-\d.]+|true", x) else x for key, x in settings.items()}
-            if cells[1] == "update rule" and cells[0].startswith("[`"):
+            if kind == "update rule" and cells[0].startswith("[`"):
                 settings = {"optimizer.rule": name}
-            elif cells[1] == "aggregation" and cells[0].startswith("[`"):
+            elif kind == "aggregation" and cells[0].startswith("[`"):
                 settings = {"aggregate.rule": name, "ranks": settings.get("ranks", 3)}
             found.append((name, SETTINGS.get(name, settings)))
     return [row for row in found if row[0] not in ELSEWHERE]

@@ -75,7 +75,7 @@
     feddyn: PyTorch (a TorchClient), data file
     mime_lite: data file
     moe_bias: PyTorch (your loop pushes the experts' loads)
-    scaffold: data file
+    scaffold: PyTorch (a TorchClient), data file
   expects:
     aog: residual <= 0.02
     cgo: residual <= 0.15
@@ -130,7 +130,7 @@
     fedbuff: --set aggregate.hyper.power=0
     igb: --set aggregate.hyper.base_steps=1000000
   unchanged: {mean: it is the default rule}
-  takes: {fednova: data file, qffl: data file}
+  takes: {fednova: "PyTorch (a TorchClient), data file", qffl: data file}
   expects:
     IGBv2: held-out losses <= 0.05
     ParetoDA: ParetoDA…accuracy on the target >= 0.3
