@@ -138,6 +138,14 @@ type Lease interface {
 	Revision() uint64
 }
 
+// MutableLease is a [Lease] whose value can change while its key continues to exist. The leases of [Memory] and
+// [JetStream] are mutable.
+type MutableLease interface {
+	Lease
+	// SetValue sets the value that the key has after the next successful Renew. It must not overlap Renew or Release.
+	SetValue(value []byte)
+}
+
 // CheckKey returns ErrBadKey unless key is dotted tokens: 1 to MaxKey bytes of
 // letters, digits, '-', '_', '=' and '/', with single dots between them.
 func CheckKey(key string) error {

@@ -22,12 +22,12 @@ type leaser interface {
 type lease struct {
 	store leaser
 	key   string
-	value []byte
 	ttl   time.Duration
 	nonce string
 	rev   atomic.Uint64
 
-	// Used by Renew and Release only, which do not overlap.
+	// Used by SetValue, Renew and Release only, which do not overlap.
+	value []byte
 	since time.Time // wall clock before the last successful change
 	done  bool      // released or lost
 }
@@ -71,6 +71,9 @@ func newLease(ctx context.Context, s leaser, key string, value []byte, ttl time.
 
 // Revision returns the revision of the lease's key after its last known write.
 func (l *lease) Revision() uint64 { return l.rev.Load() }
+
+// SetValue implements [MutableLease].
+func (l *lease) SetValue(value []byte) { l.value = bytes.Clone(value) }
 
 // Renew rewrites the lease's key to restart its time to live. It returns [ErrLeaseLost] if the lease has been lost or
 // released.
@@ -130,7 +133,7 @@ func (l *lease) settle(ctx context.Context, err error) (again bool, _ error) {
 	switch {
 	case rerr == nil && nonce == l.nonce && e.Revision != l.rev.Load():
 		l.rev.Store(e.Revision)
-		return false, nil
+		return !bytes.Equal(e.Value, l.value), nil // The write may be that of an earlier renewal, with the earlier value.
 	case rerr == nil && nonce == l.nonce:
 		if ctx.Err() != nil {
 			return false, err

@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
+	"tributary/comm"
 	"tributary/internal/bubble"
 	"tributary/job/plan"
 )
@@ -49,4 +52,53 @@ func TestLeaseAfterOutage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A server that turns unfit or leaves says so in its lease, and is listed as alive throughout.
+func TestLeaseChangesWithoutGap(t *testing.T) {
+	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
+	h.editOptions = func(o *Options) { o.OneMachine = true } // No trial then finds the server fit again.
+	n, stop := h.start("a")
+	defer stop()
+	changes, err := h.auth.Watch(t.Context(), admin.NodePrefix)
+	noError(t, err)
+	awaitLease := func(want store.Lease) {
+		t.Helper()
+		for e := range changes {
+			if e.Deleted {
+				t.Fatalf("the lease was deleted before it said %+v", want)
+			}
+			var got store.Lease
+			if json.Unmarshal(e.Value, &got) == nil && got.Unfit == want.Unfit && got.Leaving == want.Leaving {
+				return
+			}
+		}
+	}
+	n.setUnfit("its disk fails")
+	awaitLease(store.Lease{Unfit: "its disk fails"})
+	n.setUnfit("")
+	awaitLease(store.Lease{})
+	n.leave(drains)
+	awaitLease(store.Lease{Leaving: true})
+	n.stay()
+	awaitLease(store.Lease{})
+}
+
+// immutableStore has leases without a method SetValue, as a user's own store may.
+type immutableStore struct{ authority.Authority }
+
+func (s immutableStore) Lease(ctx context.Context, key string, value []byte, ttl time.Duration) (authority.Lease, error) {
+	lease, err := s.Authority.Lease(ctx, key, value, ttl)
+	return struct{ authority.Lease }{lease}, err
+}
+
+func TestImmutableLeaseIsReplaced(t *testing.T) {
+	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: immutableStore{authority.NewMemory(nil)}, dir: t.TempDir()}
+	n, stop := h.start("a")
+	defer stop()
+	n.leave(drains)
+	h.await("the lease says that the server is leaving", func() bool {
+		servers, _ := admin.Servers(t.Context(), h.auth)
+		return len(servers) == 1 && servers[0].Leaving
+	})
 }

@@ -6,7 +6,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -26,7 +25,6 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/trace"
-	"tributary/internal/wake"
 	"tributary/ledger"
 	"tributary/protocol"
 )
@@ -200,40 +198,6 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// keepLease renews the node's lease until ctx is done, and returns the last lease. If the lease expires during a broker
-// outage, it acquires a new one. That is safe because fencing tokens protect the node's shards.
-func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.Lease {
-	t := time.NewTimer(wake.Next(n.opts.LeaseTTL / 3)) // The store can write the renewals of all servers together.
-	defer t.Stop()
-	outdated := false // The value of the lease must be replaced.
-	for {
-		select {
-		case <-ctx.Done():
-			return lease
-		case <-n.retell:
-			outdated = true
-		case <-t.C:
-			t.Reset(wake.Next(n.opts.LeaseTTL / 3))
-		}
-		if outdated {
-			_ = lease.Release(ctx) // After a failure, the next tick tries again.
-		}
-		err := lease.Renew(ctx)
-		if errors.Is(err, authority.ErrLeaseLost) {
-			l, lerr := n.opts.Auth.Lease(ctx, store.NodePrefix+n.opts.Name, n.says(), n.opts.LeaseTTL)
-			if lerr == nil {
-				lease, outdated = l, false
-				n.lease.Store(n.token(l.Revision()))
-				err = nil
-			}
-			n.held.Store(lerr == nil)
-		}
-		if err != nil && ctx.Err() == nil {
-			n.opts.Logger.Warn("lease not renewed", "err", err)
-		}
-	}
-}
-
 // watchJobs watches the jobs in the store, and starts, restarts or stops this node's share of each job as its entry
 // changes.
 func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
@@ -306,22 +270,6 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 		return fmt.Errorf("the watch for jobs ended: %w", authority.ErrStoreLost)
 	}
 	return nil
-}
-
-// says returns the JSON value of this node's lease, which announces its versions, memory and location, and whether it
-// is leaving or unfit.
-func (n *Node) says() []byte {
-	format := 0
-	if c, ok := n.opts.Compiler.(interface{ NewestFormat() int }); ok {
-		format = c.NewestFormat()
-	}
-	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Unfit: n.unfit(), Versions: protocol.OwnVersions(),
-		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format, Standby: n.opts.Standby,
-		TrainingMachines: n.opts.TrainingMachines})
-	if err != nil {
-		panic(err) // this struct can always be encoded
-	}
-	return b
 }
 
 // nextRun returns a new identity for this server, to be used when its share of a job starts or restarts.
