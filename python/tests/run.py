@@ -38,6 +38,7 @@ def set_environment():
         os.environ[variable] = os.path.abspath(os.environ.get(variable) or ROOT / "bin" / program)
     os.environ["PYTHONPATH"] = os.pathsep.join([str(HERE.parent), str(HERE), str(HERE / "startup")])
     os.environ["OMP_NUM_THREADS"] = "1"
+    os.environ["TRIBUTARY_STRICT_CHECKS"] = "1"
     sys.path.insert(0, str(HERE.parent))
 
 
