@@ -33,7 +33,7 @@ const released = "../testdata/released"
 
 // alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
 // tests train their jobs to the end.
-var alwaysResumed = []string{"84be7ef.tar.gz", "771b73d2.tar.gz"}
+var alwaysResumed = []string{"84be7ef.tar.gz", "a2be2038.tar.gz"}
 
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
@@ -62,6 +62,9 @@ func openReleased(t *testing.T, bin string, resumeAll bool) {
 				return
 			}
 			t.Run("ps up", func(t *testing.T) { s.on(t).up() })
+			if exists(s.path("amounts")) {
+				t.Run("regression", func(t *testing.T) { s.on(t).regression() })
+			}
 			if exists(s.path("simulated")) {
 				t.Run("ps simulate", func(t *testing.T) { s.on(t).simulated() })
 			}
@@ -104,6 +107,14 @@ func (s *stored) up() {
 	if !strings.Contains(out, "finished after 1100 of 1100 steps") {
 		s.t.Errorf("made longer:\n%s", out)
 	}
+}
+
+// regression resumes a stopped run on a standardised table with a continuous label.
+func (s *stored) regression() {
+	dir := s.path("amounts")
+	numerics := numericsIn(s.t, dir, "amounts")
+	s.start("amounts", "ps", "up", "--plain", "--resume", dir).succeeds()
+	s.reached("amounts", filepath.Join(dir, "model.safetensors"), numerics)
 }
 
 // simulated goes on with a simulation that was stopped.

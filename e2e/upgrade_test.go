@@ -24,6 +24,7 @@ import (
 
 // upgradedReleases are the releases from which servers are upgraded.
 var upgradedReleases = []upgradedRelease{
+	{"a2be2038", true},
 	{"771b73d2", true},
 	{"745b15da", true},
 	{"c796c0ff", true},

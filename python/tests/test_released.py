@@ -14,7 +14,7 @@ from listed import Machines
 from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
-LATEST = "771b73d2.tar.gz"
+LATEST = "a2be2038.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
@@ -39,14 +39,19 @@ class Released(Machines):
     def test_five_machines_resume(self):
         for change in {}, {"absent": 1}, {"absent": 4}, {"replaced": 0}, {"replaced": 3}:
             with self.subTest(**change):
-                self.resume_five(**change)
+                self.resume_five("771b73d2.tar.gz", 3, **change)
 
-    def resume_five(self, **change):
-        """The run keeps its store and its three brokers."""
-        self.resume(RELEASED / "five-machines" / LATEST, 5, **change)
+    @long
+    def test_five_brokers_resume(self):
+        self.resume_five(LATEST, 5)
+
+    def resume_five(self, archive, brokers, **change):
+        """The run keeps its store and its number of brokers."""
+        self.resume(RELEASED / "five-machines" / archive, 5, **change)
         members = [path.read_text().split() for i in range(5) for path in self.folder(i).glob("cluster/broker-*/cluster")]
         run = json.loads((self.folder(2) / "cluster/machine-3.json").read_text())["plan"]["run"]
-        self.assertEqual([(words[1], words[-1]) for words in members], [(f"broker-{n}", f"run-{run}") for n in (1, 2, 3)])
+        name = f"run-{run}-with-5-replicas" if brokers == 5 else f"run-{run}"
+        self.assertEqual([(words[1], words[-1]) for words in members], [(f"broker-{n + 1}", name) for n in range(brokers)])
 
     def resume(self, archive, count=3, absent=None, replaced=None):
         self.prepare(count)
@@ -70,11 +75,12 @@ class Released(Machines):
 class OwnCode(Launch):
     def stores(self, name):
         """Unpacks the folder `name` of each release that has it, and yields its path and the expected result."""
-        archives = archives_with(name)
+        archives = [archive for archive in archives_with(name) if LONG or archive.name == LATEST]
         self.assertTrue(archives)
         shutil.copy(RELEASED / "jobs/own.py", self.dir)
         shutil.copy(RELEASED / "jobs/optimizer.py", self.dir)
         shutil.copy(RELEASED / "jobs/narrow.py", self.dir)
+        shutil.copy(RELEASED / "jobs/rounded.py", self.dir)
         for archive in archives:
             home = self.dir / archive.name
             home.mkdir()
@@ -99,6 +105,9 @@ class OwnCode(Launch):
 
     def test_bfloat16_in_bundles_resumes(self):
         self.assert_script_resumes("narrow")
+
+    def test_a_rounded_aggregate_resumes(self):
+        self.assert_script_resumes("rounded")
 
     def assert_script_resumes(self, name):
         for folder, result in self.stores(name):

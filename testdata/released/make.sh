@@ -69,6 +69,10 @@ run() { # COMMAND JOB REPORT N
 }
 run up up metrics.jsonl 150
 if has simulate; then run simulate simulated rounds.jsonl 10; fi
+if ps fields data.regression >/dev/null 2>&1; then
+	awk 'BEGIN { print "x,y,amount"; for (i = 0; i < 300; i++) print i*37%71 "," i*53%101 "," i*37%71*3 + i*53%101/8 }' >store/amounts.csv
+	run up amounts metrics.jsonl 150
+fi
 
 # The folders of a broker and of two servers, which had these jobs.
 jobs="finished stopped tensors"
@@ -113,7 +117,7 @@ cluster() { # FOLDER: in whole, all jobs go to their end
 				worker run --job "$job" --name "s$i" --client "$i" --data "store/sites/client-$i.csv" \
 					--key "store/sites/s$i.key" --roster store/sites/roster.txt --nats "$nats" &
 			else
-				worker run --job "$job" --name "worker-$i" --nats "$nats" &
+				nice -n 5 worker run --job "$job" --name "worker-$i" --nats "$nats" & # ps stop must come before the end
 			fi
 			workers="$workers $!"
 		done
@@ -126,7 +130,7 @@ cluster() { # FOLDER: in whole, all jobs go to their end
 			until_made "$(case $job in rounds | private | secure) echo 3 ;; tables) echo 20 ;; halfway) echo 30 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
 			if [ "$job" = halfway ]; then sleep 3; fi # Its workers push the step that never completes.
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
-				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
+				{ echo "$job ended before it was stopped: try again" >&2 && exit 1; }
 		fi
 		for w in $workers; do wait "$w" || :; done
 		if [ "$1" = whole ]; then ps model "$job" --no-eval --nats "$nats" -o "final/$job.safetensors"; fi
@@ -210,6 +214,7 @@ fi
 if grep -qs run_nodes "$checkout/python/tributary/__init__.py"; then own; fi
 if [ -f "$checkout/optim/external.go" ]; then script optimizer --ranks 2; fi
 if ps fields bundle_parts >/dev/null 2>&1; then script narrow --ranks 8 --bundle 4; fi
+if ps fields round_aggregate >/dev/null 2>&1; then script rounded --ranks 4; fi
 
 find store -name '*.png' -exec rm {} +
 tar czf "$here/$(basename "$checkout").tar.gz" store final

@@ -1,0 +1,12 @@
+name: amounts
+model: {kind: mlp, hidden: [8]}
+data: store/amounts.csv
+ranks: 4
+workers: 2
+servers: 2
+shards: 3
+chunk: 8
+batch: 16
+steps: 1000
+checkpoint: {every: 100, keep: 2}
+eval: {every: 500}
