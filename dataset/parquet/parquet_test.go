@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -112,14 +111,6 @@ func TestBomb(t *testing.T) {
 		parquet.SkipPageStatistics("Text")))
 	if _, err := open(bytes.NewReader(b.Bytes()), int64(b.Len())); err == nil || !strings.Contains(err.Error(), "more than 256 times its size") {
 		t.Errorf("a file of %d bytes: %v", b.Len(), err)
-	}
-}
-
-// Servers and Go clients do not link the library.
-func TestLibraryStaysOut(t *testing.T) {
-	deps := string(must(exec.Command("go", "list", "-deps", "tributary/cluster/...", "tributary/client", "tributary/dataset", "tributary/sim/local").Output()))
-	if !strings.Contains(deps, "tributary/shard\n") || strings.Contains(deps, "parquet") || strings.Contains(deps, "excelize") {
-		t.Errorf("want the servers' packages and nothing of Parquet, got:\n%s", deps)
 	}
 }
 

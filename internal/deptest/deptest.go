@@ -1,6 +1,5 @@
-// Package deptest checks what packages depend on. The table of the parts that may import each other is in
-// rules_test.go. The other checks are called by a test of the package that they check, so that the test cache notices
-// changes.
+// Package deptest checks what packages depend on. Each check is called by a test of the package that it checks, so that
+// the test cache notices changes. The table of the parts that may import each other is in docs/layers_test.go.
 package deptest
 
 import (

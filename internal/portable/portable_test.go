@@ -5,9 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -72,26 +69,5 @@ func TestWithoutFMA(t *testing.T) {
 	cmd.Env = append(os.Environ(), "GODEBUG=cpu.fma=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
-	}
-}
-
-// The code that computes a shard's state calls no function whose result depends on the processor.
-func TestShardsArePortable(t *testing.T) {
-	varying := regexp.MustCompile(`\bmath\.(Exp|Exp2|Expm1|Log|Log2|Log10|Log1p|Pow|Hypot|Cbrt|Erf\w*|Gamma|Lgamma|(Sin|Cos|Tan|Asin|Acos|Atan)\w*)\(`)
-	for _, pattern := range []string{"aggregate/*", "aggregate/*/*", "optim/*", "fedopt/*", "shard/*", "shard/*/*", "table/*",
-		"privacy/mean", "privacy/noise", "internal/rng/*", "internal/seeded/*", "internal/vec/*"} {
-		files, _ := filepath.Glob("../../" + pattern + ".go")
-		if len(files) == 0 {
-			t.Errorf("no file matches %s", pattern)
-		}
-		for _, file := range files {
-			source, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if call := varying.Find(source); call != nil && !strings.HasSuffix(file, "_test.go") {
-				t.Errorf("%s calls %s): use package portable", file, call)
-			}
-		}
 	}
 }

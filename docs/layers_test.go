@@ -1,4 +1,4 @@
-package deptest
+package docs
 
 import (
 	"go/parser"
@@ -54,10 +54,10 @@ func partOf(pkg string) *part {
 	return nil
 }
 
-// TestRules checks the imports of every source file, for all platforms. It reads the files itself, so the test cache
+// TestLayers checks the imports of every source file, for all platforms. It reads the files itself, so the test cache
 // notices when one changes.
-func TestRules(t *testing.T) {
-	root, checked := os.DirFS("../.."), 0
+func TestLayers(t *testing.T) {
+	root, checked := os.DirFS(".."), 0
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
