@@ -2,6 +2,7 @@ package federated
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -148,6 +149,25 @@ func TestDeadSitesMakeNoQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		if _, _, err := resumeStudy(t, t.TempDir(), scriptedStudy(t, "11xx 1xxx", "", fiveMinutes)); err == nil || !strings.Contains(err.Error(), "round 2 is stuck") {
 			t.Errorf("got %v, want a round 2 that waits", err)
+		}
+	})
+}
+
+// Without the failed site there is no quorum, so only its error can end the calls of the silent sites.
+func TestFatalErrorCancelsOtherCalls(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := &siteDeadline{limit: 5 * time.Minute, quorum: 2, missed: map[int]bool{}}
+		began := time.Now()
+		err := d.callAll(t.Context(), "round 1", 3, []int{0, 1, 2}, func(ctx context.Context, _, site int) (bool, error) {
+			select {
+			case <-time.After([]time.Duration{time.Hour, time.Minute, time.Hour}[site]):
+				return false, errSite
+			case <-ctx.Done():
+				return false, context.Cause(ctx)
+			}
+		})
+		if took := time.Since(began); !errors.Is(err, errSite) || took != time.Minute {
+			t.Errorf("got %v after %v, want the site's error after a minute", err, took)
 		}
 	})
 }
