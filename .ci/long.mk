@@ -8,7 +8,7 @@ LONG_TEST = TRIBUTARY_LONG=1 $(PLAIN) $(TEST) -timeout 60m
 SOAK_TEST = TRIBUTARY_SOAK=1 $(PLAIN) $(TEST) -count=1 -timeout 5h
 .PHONY: test-long test-soak test-race python-newest rclone $(LONG_STAGES) $(SOAK_STAGES)
 
-test-long: ## all targets that begin with long-, except those that have passed with the same files
+test-long: ## all targets that begin with long-, except those that have passed with the same inputs
 	@.ci/run --resume --two-at-once $(LONG_STAGES)
 
 test-soak: ## all targets that begin with soak-, for hours
