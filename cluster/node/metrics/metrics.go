@@ -144,9 +144,7 @@ func (m *Recorder) metricLocked(step uint64, name string, x float64) {
 	}
 	m.hist.Add(name, m.timeline, step, m.atWorkLocked(), x)
 	m.unkept = m.unkept || m.now.ended // values that arrive after the final checkpoint
-	if mean, due := m.thin.add(name, m.timeline, step, x); due {
-		m.valueLocked(name, step, mean)
-	}
+	m.thin.add(name, m.timeline, step, x, m.valueLocked)
 }
 
 func (m *Recorder) valueLocked(name string, step uint64, x float64) {

@@ -15,6 +15,7 @@ func spacing(n uint64) uint64 { return 1 << bits.Len64(n/wholeSteps) }
 type thinned struct {
 	timeline uint64
 	series   map[string]*series
+	bytes    int // the estimated size of series
 }
 
 type series struct {
@@ -24,32 +25,44 @@ type series struct {
 	n     uint64 // values since the last line
 }
 
-// maxSeries is the maximum number of metric names that are tracked, since workers can report arbitrary names.
-const maxSeries = 64
+const (
+	// maxSeriesBytes limits the memory of the tracked metrics, since workers can report arbitrary names.
+	maxSeriesBytes = 16 << 20
+	// seriesBytes is about what a metric takes besides its name.
+	seriesBytes = 96
+)
 
-// add records the value x of a metric. It reports whether a line is due at this step, and returns the mean to write. A
+// add records the value x of a metric. If a line is due at this step, it calls write with the mean since the last one. A
 // metric that arrives less often than lines are due is always written.
-func (t *thinned) add(name string, timeline, step uint64, x float64) (mean float64, due bool) {
-	if timeline != t.timeline || len(t.series) >= maxSeries && t.series[name] == nil {
-		t.timeline, t.series = timeline, nil
-	}
-	if t.series == nil {
-		t.series = map[string]*series{}
+func (t *thinned) add(name string, timeline, step uint64, x float64, write func(name string, step uint64, mean float64)) {
+	if timeline != t.timeline {
+		*t = thinned{timeline: timeline}
 	}
 	s := t.series[name]
 	if s == nil {
-		s = &series{}
-		t.series[name] = s
+		s = t.track(name, write)
 	}
 	s.n++
 	s.mean += (x - s.mean) / float64(s.n)
 	s.step = step
-	if space := spacing(step); step%space != 0 && step < s.wrote+space {
-		return 0, false
+	if space := spacing(step); step%space == 0 || step >= s.wrote+space {
+		write(name, step, s.mean)
+		*s = series{wrote: step, step: step}
 	}
-	mean = s.mean
-	*s = series{wrote: step, step: step}
-	return mean, true
+}
+
+// track begins the series of a new metric. If the memory is used up, it first writes and forgets all the others.
+func (t *thinned) track(name string, write func(name string, step uint64, mean float64)) *series {
+	if t.bytes >= maxSeriesBytes {
+		t.flush(write)
+		*t = thinned{timeline: t.timeline}
+	}
+	if t.series == nil {
+		t.series = map[string]*series{}
+	}
+	t.bytes += len(name) + seriesBytes
+	t.series[name] = &series{}
+	return t.series[name]
 }
 
 // flush calls write with the mean of each metric's values that have not been written yet.

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"fmt"
 	"log/slog"
 	"math"
 	"os"
@@ -71,5 +72,42 @@ func TestSpacing(t *testing.T) {
 	}
 	if most := wholeSteps * (1 + math.Log2(1<<22/wholeSteps)/2); spacing(wholeSteps-1) != 1 || spacing(wholeSteps) != 2 || lines > most {
 		t.Errorf("%v lines of 4 M steps, want %v at most", lines, most)
+	}
+}
+
+// lateStep is a step at which a line is due, and after which the next one is due 128 steps later.
+const lateStep = 1<<20 - 256
+
+func TestManyMetricsAreThinned(t *testing.T) {
+	const names = 20_000
+	var thin thinned
+	lines := map[uint64]int{}
+	for step := uint64(lateStep); step <= lateStep+128; step += 16 {
+		for i := range names {
+			thin.add(fmt.Sprint("grad_norm/layer", i), 1, step, 1, func(_ string, step uint64, _ float64) { lines[step]++ })
+		}
+	}
+	if len(lines) != 2 || lines[lateStep] != names || lines[lateStep+128] != names {
+		t.Errorf("the numbers of lines by step are %v", lines)
+	}
+}
+
+func TestEndlessNamesTakeLimitedMemoryAndLoseNoValue(t *testing.T) {
+	var thin thinned
+	var losses []float64
+	write := func(name string, _ uint64, mean float64) {
+		if name == "loss" {
+			losses = append(losses, mean)
+		}
+	}
+	thin.add("loss", 1, lateStep, 1, write)
+	thin.add("loss", 1, lateStep+1, 2, write)
+	const length = 4 << 10
+	padding := strings.Repeat("x", length)
+	for i := range maxSeriesBytes / length {
+		thin.add(fmt.Sprint(padding, i), 1, lateStep+1, 0, write)
+	}
+	if len(thin.series) >= maxSeriesBytes/length || len(losses) != 2 || losses[1] != 2 {
+		t.Errorf("%d names are tracked, and the losses in the file are %v", len(thin.series), losses)
 	}
 }
