@@ -32,7 +32,7 @@ const (
 // KeepSteps runs a command that stops or moves the given jobs, and makes sure that no training step is lost silently.
 // If a job cannot write its checkpoint, KeepSteps fails and says how many steps are unsaved, or discards those steps
 // with --force. Without --force it also fails if a job was rolled back while the command ran, unless its servers
-// had ended before and have restarted, as when a killed run resumes.
+// had ended before, as when a killed run resumes.
 func (f ForceFlag) KeepSteps(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record, command func(context.Context) error) error {
 	var jobs []*keptJob
 	leases := liveLeases(ctx, a, admin.NATSRequester(link.NATS()))

@@ -44,7 +44,7 @@ func TestRollbackOfRestore(t *testing.T) {
 	}
 }
 
-func TestRollbackFailsACommandUnlessTheRestartCameFirst(t *testing.T) {
+func TestRollbackFailsACommandUnlessTheFailureCameFirst(t *testing.T) {
 	restarted := ledger.Server{Node: "a", Process: 20}
 	for name, c := range map[string]struct {
 		leases    leases
@@ -56,6 +56,9 @@ func TestRollbackFailsACommandUnlessTheRestartCameFirst(t *testing.T) {
 		"the server was about to start": {leases{}, restarted, 1, false},
 		"the server restarts later":     {leases{"a": 19}, restarted, 1, true},
 		"the server is replaced":        {leases{"a": 19, "b": 18}, ledger.Server{Node: "b", Process: 15}, 1, true},
+		"the server stays away":         {leases{"b": 18}, ledger.Server{Node: "b", Process: 15}, 1, false},
+		"the server was only silent":    {leases{}, ledger.Server{Node: "a", Process: 10, Run: 1}, 1, true},
+		"it is replaced at some time":   {nil, ledger.Server{Node: "b", Process: 15}, 1, true},
 		"the process stays":             {leases{"a": 19}, ledger.Server{Node: "a", Process: 10, Run: 1}, 1, true},
 		"a second rollback follows":     {leases{"a": 20}, restarted, 2, true},
 		"the leases are unknown":        {nil, restarted, 1, true},
@@ -65,5 +68,16 @@ func TestRollbackFailsACommandUnlessTheRestartCameFirst(t *testing.T) {
 		if err := newKeptJob(&job.Record{}, before, c.leases).report(after, false); (err != nil) != c.fails {
 			t.Errorf("%s: got the error %v", name, err)
 		}
+	}
+}
+
+func TestRollbackFailsACommandIfASecondReplicaWasUp(t *testing.T) {
+	before := &ledger.State{Placement: ledger.Placement{Servers: []ledger.Server{{Node: "a"}, {Node: "b"}}, Owners: []int{0}, Backups: []int{1}}}
+	after := &ledger.State{Placement: ledger.Place([]ledger.Server{{Node: "c"}}), Rollbacks: 1}
+	if newKeptJob(&job.Record{}, before, leases{"b": 1, "c": 2}).report(after, false) == nil {
+		t.Error("the loss of the last replica during the command is no error")
+	}
+	if err := newKeptJob(&job.Record{}, before, leases{"c": 2}).report(after, false); err != nil {
+		t.Errorf("both replicas were lost before the command: %v", err)
 	}
 }

@@ -52,9 +52,12 @@ func readLeases(ctx context.Context, a authority.Authority) leases {
 	return all
 }
 
-// hadLostShard reports whether restarted servers had already lost a shard's state when the leases were read. The
-// placements are from before and after the rollback.
+// hadLostShard reports whether a shard's state was already lost when the leases were read, because its servers had
+// restarted, or were down and have stayed away. The placements are from before and after the rollback.
 func (l leases) hadLostShard(before, after ledger.Placement) bool {
+	if l == nil {
+		return false
+	}
 	hadRestarted := func(old ledger.Server) bool {
 		revision, leased := l[old.Node]
 		return slices.ContainsFunc(after.Servers, func(next ledger.Server) bool {
@@ -62,8 +65,13 @@ func (l leases) hadLostShard(before, after ledger.Placement) bool {
 		})
 	}
 	hadState := func(old ledger.Server) bool { return after.Has(old.Node) && !hadRestarted(old) }
+	wasUp := func(old ledger.Server) bool {
+		_, leased := l[old.Node]
+		return leased || after.Has(old.Node)
+	}
 	for k := range before.Owners {
-		if pair := before.Pair(k); l != nil && slices.ContainsFunc(pair, hadRestarted) && !slices.ContainsFunc(pair, hadState) {
+		pair := before.Pair(k)
+		if !slices.ContainsFunc(pair, wasUp) || slices.ContainsFunc(pair, hadRestarted) && !slices.ContainsFunc(pair, hadState) {
 			return true
 		}
 	}
