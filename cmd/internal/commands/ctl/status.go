@@ -37,6 +37,9 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	if c.namesStudy() {
 		return c.printStudy(cli.Out)
 	}
+	if s, is := c.onReplacement(); is {
+		return c.printStanding(cli.Out, s)
+	}
 	at, err := locate(&c.ClusterFlags, query{job: &c.Job})
 	if err != nil {
 		return err

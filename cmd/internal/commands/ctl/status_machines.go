@@ -24,12 +24,24 @@ func (c *StatusCmd) absenceAt(at location) localrun.Absence {
 	return localrun.Absence{}
 }
 
+// onReplacement returns the status from a launcher that waits to join the job's run, and reports whether there is one.
+// [locate] finds no run in that launcher's folder. As there, a cluster comes before the runs, unless the argument is a path.
+func (c *StatusCmd) onReplacement() (_ watch.Status, is bool) {
+	s, is := localrun.OnReplacement(c.Job)
+	return s, is && (localrun.IsPath(c.Job) || !c.NamesCluster() && !listens(defaultBroker))
+}
+
 // printStanding prints the status of a job that stands, and that the store cannot describe.
 func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	if c.JSON {
 		return json.NewEncoder(out).Encode(statusJSON(s))
 	}
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	if s.Steps == 0 { // This machine has no record of the job.
+		fmt.Fprintf(w, "job\t%s: %s\n", s.Job, standing)
+		c.verdict(w, &s, nil)
+		return w.Flush()
+	}
 	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, standing, s.Step, s.Steps)
 	c.verdict(w, &s, nil)
 	printRecovery(w, &s, wordsOf(nil))

@@ -37,3 +37,49 @@ func TestStatusOfAJobThatStands(t *testing.T) {
 		t.Errorf("the file of a dead launcher counts: %v", err)
 	}
 }
+
+// waitAsReplacement leaves in a run's folder what the launcher of a waiting replacement writes.
+func waitAsReplacement(t *testing.T, name string) *machines.Locks {
+	folder := machines.Folder{Dir: "runs/" + name}
+	locks := folder.Locks()
+	t.Cleanup(func() { must(t, locks.Release()) })
+	wait := watch.Wait{Kind: watch.ForBroker, Names: []string{"b", "c"}, Text: "b and c"}
+	text, err := json.Marshal(localrun.Absence{Machines: wait.Names, Jobs: map[string]localrun.Standing{name: {Wait: wait, NoRecord: true}}})
+	must(t, err)
+	locks.Mark()
+	must(t, os.WriteFile(filepath.Join(folder.Launcher(), localrun.AbsenceFile), text, 0o600))
+	return locks
+}
+
+func TestStatusOnAWaitingReplacement(t *testing.T) {
+	makeRuns(t)
+	expect := func(line, job string) {
+		t.Helper()
+		var c StatusCmd
+		parseInto(t, &c, line)
+		var got, want strings.Builder
+		if s, is := c.onReplacement(); is {
+			must(t, c.printStanding(&got, s))
+		}
+		if job != "" {
+			want.WriteString("job          " + job + ": standing still\nwaiting for  b and c")
+		}
+		if !strings.HasPrefix(got.String(), want.String()) || (got.Len() == 0) != (job == "") || strings.Contains(got.String(), "checkpoint") {
+			t.Errorf("status %s prints %q, want %q", line, &got, &want)
+		}
+	}
+	train := waitAsReplacement(t, "train")
+	expect("train", "train")
+	expect("runs/train/", "train")
+	expect("runs/train --nats other", "train")
+	expect("runs/train/fit", "fit")
+	expect("fit", "fit")
+	expect("a", "") // Another run has this job.
+	expect("train --nats other", "")
+
+	waitAsReplacement(t, "second")
+	expect("train", "train")
+	expect("fit", "")
+	must(t, train.Release())
+	expect("runs/train", "")
+}

@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/internal/tier"
+	"tributary/watch"
 )
 
 // files returns the paths in the job's folders on the present machines that match a pattern.
@@ -72,5 +75,41 @@ func TestJobWaitsForTheAbsentWithoutUntilFinished(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		w.says(w.machines[0], `job "fit" stands, and needs c`)
 		w.rejoin()
+	})
+}
+
+func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
+	inRun(t, 5, true, func(w *world) {
+		lost, old := w.machines[:3], w.machines[3]
+		w.notice(time.Millisecond, lost...)
+		for _, m := range lost {
+			w.replaceDisk(m)
+		}
+		w.start(lost[0])
+		var s watch.Status
+		w.await("a status on the replacement", func() (is bool) {
+			s, is = localrun.OnReplacement(lost[0].dir)
+			return is && slices.Equal(s.AbsentMachines, []string{"b", "c"})
+		})
+		w.await("the same report on an old machine", func() bool { return absenceOn(old).Jobs[jobName].Wait.Text == s.WaitingFor.Text })
+		if s.Job != jobName || !slices.Equal(s.NeededMachines, []string{"b", "c"}) || !strings.Contains(s.WaitingFor.Hint, "status on d and e") {
+			w.Errorf("job %q needs %v: %+v", s.Job, s.NeededMachines, s.WaitingFor)
+		}
+		w.recoverUnderScheduler()
+		w.await("the end of that report", func() bool { _, is := localrun.OnReplacement(lost[0].dir); return !is })
+	})
+}
+
+func TestNewRunReportsNoAbsentMachines(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		for range 3 {
+			w.addMachine(1)
+		}
+		first := w.machines[0]
+		w.start(first)
+		w.says(first, "waiting for b and c")
+		if _, err := os.Stat(machines.Folder{Dir: first.dir}.Launcher()); err == nil {
+			w.Error("the launcher has written to its folder before the run has begun")
+		}
 	})
 }

@@ -33,7 +33,7 @@ type liveSource struct {
 
 // startReports reports absent machines, and serves the page if that is wanted, until the caller calls stop.
 func (m *listed) startReports() (stop func(), err error) {
-	m.page = &pageSource{folder: m.folder, absences: recovery.NewAbsences(m.machine())}
+	m.page = &pageSource{folder: m.folder, absences: recovery.NewAbsences(m.machine(), m.cmd.Job, m.locks)}
 	var page *webcmd.Page
 	if m.cmd.Web {
 		s := &web.Server{Cluster: m.page, Metrics: prom.Handler(func() prom.Source { return m.page })}
@@ -125,7 +125,10 @@ func (p *pageSource) Machines() (absent int, needed map[string]int) {
 	absence := p.absences.Latest()
 	needed = map[string]int{}
 	for _, name := range p.folder.Jobs() {
-		needed[name] = len(absence.Jobs[name].Wait.Names)
+		needed[name] = 0
+	}
+	for name, j := range absence.Jobs {
+		needed[name] = len(j.Wait.Names)
 	}
 	return len(absence.Machines), needed
 }

@@ -45,6 +45,16 @@ func (l *Locks) Reserve() (held string) {
 	return ""
 }
 
+// Mark creates the launcher's folder and locks the place, so that commands can tell that the launcher runs. It reports
+// whether the launcher holds that lock. It is safe for concurrent use with [Locks.Take].
+func (l *Locks) Mark() bool {
+	if os.MkdirAll(l.folder.Launcher(), 0o755) != nil {
+		return false
+	}
+	mine, _ := l.place.TryLock() // Take reports errors.
+	return mine
+}
+
 // Take creates the launcher's folder, and takes the locks that it does not hold yet.
 func (l *Locks) Take() error {
 	if _, err := rundir.MakeDir(l.folder.Launcher(), ""); err != nil {

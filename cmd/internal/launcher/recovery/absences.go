@@ -26,16 +26,19 @@ const sayAfter = 15 * time.Second
 // needs. It works without a broker, from the launchers' states and the folder.
 type Absences struct {
 	m      Machine
+	job    string // the name in the launcher's command
+	locks  *machines.Locks
 	latest atomic.Pointer[localrun.Absence]
 
 	// Only the goroutine of Run uses these fields.
 	written *localrun.Absence
 	said    map[string]string // by job
+	metRun  bool              // The launcher has seen a sign that the run has begun.
 }
 
-// NewAbsences returns the Absences of a machine.
-func NewAbsences(m Machine) *Absences {
-	a := &Absences{m: m, said: map[string]string{}}
+// NewAbsences returns the Absences of a machine. job is the name that its launcher proposes for the scripts' job.
+func NewAbsences(m Machine, job string, locks *machines.Locks) *Absences {
+	a := &Absences{m: m, job: job, locks: locks, said: map[string]string{}}
 	a.latest.Store(&localrun.Absence{})
 	return a
 }
@@ -49,10 +52,14 @@ func (a *Absences) Run(ctx context.Context) {
 	for admin.Sleep(ctx, wake.Align(time.Second)) {
 		s := a.m.status()
 		own := s.View[a.m.Place]
-		if isNew := own.Term == 0 && (!own.Holds.Own || own.Fresh); isNew {
+		a.metRun = a.metRun || s.View.Any(func(m machines.State) bool { return m.Term > 0 || m.Holds.Plan.Run != 0 && !own.Fresh })
+		if own.Locked || !a.metRun {
 			continue
 		}
 		report := a.describe(s)
+		if isNew := own.Term == 0 && (!own.Holds.Own || own.Fresh); isNew && a.written == nil && (len(report.Jobs) == 0 || !a.locks.Mark()) {
+			continue // A new machine leaves its folder alone, unless it has to wait.
+		}
 		a.latest.Store(report)
 		a.write(path, report)
 		a.say(report)
@@ -78,7 +85,7 @@ func (a *Absences) say(report *localrun.Absence) {
 		return
 	}
 	for name, j := range report.Jobs {
-		if line := j.Wait.Text + ". " + j.Wait.Hint; line != a.said[name] {
+		if line := j.Wait.Text + ". " + j.Wait.Hint; line != a.said[name] && !j.NoRecord { // Such a launcher says what it waits for.
 			a.said[name] = line
 			a.m.Say("job %q stands, and needs %s", name, line)
 		}
@@ -95,8 +102,10 @@ func (a *Absences) describe(s machines.Status) *localrun.Absence {
 	if report.Since = a.Latest().Since; report.Since.IsZero() {
 		report.Since = time.Now()
 	}
+	hasRecord := false
 	for _, name := range a.m.Folder.Jobs() {
 		j, err := localrun.HistoryIn(a.m.Folder.Job(name))
+		hasRecord = hasRecord || err == nil
 		if err != nil || j.State.Finished {
 			continue
 		}
@@ -105,7 +114,21 @@ func (a *Absences) describe(s machines.Status) *localrun.Absence {
 				Steps: j.Plan.Progress(j.Plan.Steps)}
 		}
 	}
+	if wait := waitForBrokers(s); !hasRecord && wait.Names != nil && v[a.m.Place].In(machines.Meeting) {
+		wait.Hint = hintWithoutRecord(s, a.m.Place)
+		report.Jobs[a.job] = localrun.Standing{Wait: wait, NoRecord: true}
+	}
 	return report
+}
+
+// hintWithoutRecord says what to do for a job of which the machine at a place has no files.
+func hintWithoutRecord(s machines.Status, place int) string {
+	text := "Start the same command there. This machine waits to join the run, and has no files of the job"
+	others := slices.DeleteFunc(s.View.Where(func(m machines.State) bool { return m.Holds.Own || m.Term > 0 }), func(p int) bool { return p == place })
+	if len(others) == 0 {
+		return text + "."
+	}
+	return text + ": tributary status on " + s.Hosts.Names(others) + " shows its step, and what replacing machines costs."
 }
 
 func hostsAt(s machines.Status, places []int) (hosts []string) {
@@ -117,24 +140,30 @@ func hostsAt(s machines.Status, places []int) (hosts []string) {
 
 // waitOf says which machines a job needs. It names none if the present machines are about to start the store.
 func (a *Absences) waitOf(s machines.Status, j *localrun.History) watch.Wait {
+	w := waitForBrokers(s)
+	if absent := s.View.In(machines.Absent); s.View.HasMajority() {
+		w = watch.Wait{Kind: watch.ForCheckpoint, Names: hostsAt(s, absent),
+			Text: fmt.Sprintf("%s, which may have the missing parts of the checkpoint at step %d", s.Hosts.Names(absent), j.Step())}
+	}
+	w.Hint = a.costOfReplacing(s, j)
+	return w
+}
+
+// waitForBrokers says which machines the store needs. It names none if the store works, or is about to start.
+func waitForBrokers(s machines.Status) watch.Wait {
 	v := s.View
 	absent, brokers := v.In(machines.Absent), v[:v.Brokers()]
 	hasStore := func(s machines.State) bool { return s.Holds.Store || !s.In(machines.Absent, machines.Meeting) }
 	lacking, candidates := v.Majority()-len(brokers.Where(hasStore)), brokers.In(machines.Absent)
-	w := watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, absent), Hint: a.costOfReplacing(s, j)}
 	switch {
-	case v.HasMajority():
-		w.Kind = watch.ForCheckpoint
-		w.Text = fmt.Sprintf("%s, which may have the missing parts of the checkpoint at step %d", s.Hosts.Names(absent), j.Step())
 	case lacking <= 0:
 		return watch.Wait{}
 	case lacking > len(candidates):
-		w.Text = s.Hosts.Names(absent) + ", because the brokers' store is lost, and a new one needs all machines"
-	default:
-		w.Names = hostsAt(s, candidates)
-		w.Text = fmt.Sprintf("%d of the brokers on %s, without which the store has no majority", lacking, s.Hosts.Names(candidates))
+		return watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, absent),
+			Text: s.Hosts.Names(absent) + ", because the brokers' store is lost, and a new one needs all machines"}
 	}
-	return w
+	return watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, candidates),
+		Text: fmt.Sprintf("%d of the brokers on %s, without which the store has no majority", lacking, s.Hosts.Names(candidates))}
 }
 
 // costOfReplacing says how far a job goes back if new machines take the places of the absent ones.
