@@ -21,7 +21,7 @@ import (
 
 // textFiles lists the files in a job's folder other than checkpoints. The label comes last, so that an interrupted
 // removal is retried.
-var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, "backup.json", labelFile}
+var textFiles = []string{metrics.MetricsFile, metrics.SnapshotFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, "backup.json", labelFile}
 
 // claimFolder prepares and labels the named job's folder before the job in the store entry e starts on this node. It
 // ensures that files of an earlier submission are not mistaken for this job's, and that an outdated store does not

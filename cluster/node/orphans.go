@@ -161,7 +161,11 @@ func (n *Node) orphan(l label) (ctl.Orphan, error) {
 		return o, nil // tributary restore gets the same error and continues with other jobs
 	}
 	o.Reached = metrics.LastStep(r.report())
-	if decided, err := metrics.ReadRecord(r.dir, r.first()); err == nil && decided != nil {
+	read := metrics.ReadRecordAndSnapshot
+	if n.opts.Control == nil { // A command reads the folder of a run that has ended, and must not change it.
+		read = metrics.ReadRecord
+	}
+	if decided, err := read(r.dir, r.first()); err == nil && decided != nil {
 		o.Decided = *decided.Sum()
 	}
 	for _, m := range o.Decided.Ranks {

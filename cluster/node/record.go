@@ -105,6 +105,9 @@ func (d *hostDriver) journalLocked(rec *ledger.Record) {
 		d.job.note(d.job.journal, rec)
 		d.unjournaled.Add(-1)
 		close(done)
+		if err := d.job.journal.SaveSnapshot(); err != nil {
+			d.job.log.Warn("no snapshot of the decisions is written, so a restore may take longer", "err", err)
+		}
 	})
 	if waiting == 0 {
 		select {

@@ -1,11 +1,8 @@
 package metrics
 
 import (
-	"bufio"
 	"bytes"
-	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -22,16 +19,20 @@ type Journal struct {
 	Dir string
 
 	mu        sync.Mutex
-	end       int64  // the file's length; guarded by mu, as are the fields below
-	last      uint64 // number of the last decision
-	unwritten []byte // lines that could not be written yet
+	end       int64    // the file's length; guarded by mu, as are the fields below
+	last      uint64   // number of the last decision
+	unwritten []byte   // lines that could not be written yet
+	latest    snapshot // of the last line that was written
+
+	saving  sync.Mutex
+	savedAt int64 // the offset of the last snapshot that was attempted; guarded by saving
 }
 
 // maxUnwritten is the maximum number of bytes of lines that are buffered while writes fail.
 const maxUnwritten = 64 << 20
 
 // Add appends the record's newest decision, or the whole record if decisions were missed. rec is nil if nothing has
-// been decided yet. Lines that cannot be written are retried by the next call.
+// been decided yet, and must not change afterwards. Lines that cannot be written are retried by the next call.
 func (j *Journal) Add(rec *ledger.Record) (err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -63,6 +64,9 @@ func (j *Journal) Add(rec *ledger.Record) (err error) {
 		return err // a partial line is later overwritten or truncated
 	}
 	j.end, j.unwritten = j.end+int64(len(j.unwritten)), nil
+	if number(rec) == j.last {
+		j.latest = snapshot{rec, j.end}
+	}
 	return nil
 }
 
@@ -123,60 +127,6 @@ func lineBefore(f io.ReaderAt, end int64) (line []byte, begin int64, err error) 
 		}
 		if i := bytes.LastIndexByte(b[:len(b)-1], '\n'); i >= 0 || begin == 0 {
 			return b[i+1:], begin + int64(i+1), nil
-		}
-	}
-}
-
-// ReadDecisions returns all decisions in the journal in dir. It fails if the journal has gaps.
-func ReadDecisions(dir string) ([]*ledger.Decision, error) {
-	missed, ds, err := readJournal(dir)
-	if err == nil && missed != nil {
-		return nil, fmt.Errorf("%s lacks decisions up to number %d: another server's file may have them", filepath.Join(dir, DecisionsFile), number(missed))
-	}
-	return ds, err
-}
-
-// ReadLatestDecisions returns the decisions that follow the last gap of the journal in dir.
-func ReadLatestDecisions(dir string) ([]*ledger.Decision, error) {
-	_, ds, err := readJournal(dir)
-	return ds, err
-}
-
-// ReadRecord replays the journal in dir, starting from the job's initial state first, and returns the resulting record.
-// It returns nil if the journal is empty.
-func ReadRecord(dir string, first ledger.State) (*ledger.Record, error) {
-	missed, ds, err := readJournal(dir)
-	if missed != nil {
-		missed.Keep = first.Keep
-		first = *missed.Sum()
-	}
-	return cmp.Or(ledger.Sum(first, ds), missed), err
-}
-
-// readJournal returns the last record in the file, if there is one, and the decisions after it.
-func readJournal(dir string) (missed *ledger.Record, ds []*ledger.Decision, err error) {
-	f, err := os.Open(filepath.Join(dir, DecisionsFile))
-	if err != nil {
-		return nil, nil, err
-	}
-	defer f.Close() // only read
-	for r, last := bufio.NewReaderSize(f, 1<<20), uint64(0); ; {
-		line, err := r.ReadBytes('\n')
-		if errors.Is(err, io.EOF) { // ignore a partial last line
-			return missed, ds, nil
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		rec, whole, err := decodeLine(line)
-		if err == nil && (number(rec) <= last || !whole && number(rec) != last+1) {
-			err = fmt.Errorf("decision %d follows decision %d", number(rec), last)
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", f.Name(), err)
-		}
-		if last, ds = number(rec), append(ds, rec.Last); whole {
-			missed, ds = rec, nil
 		}
 	}
 }

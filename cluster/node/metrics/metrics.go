@@ -73,10 +73,11 @@ type Recorder struct {
 	registered bool // the clients are registered, and may report metrics of their own
 }
 
-// The names of the metrics file and the decision journal in a job's folder.
+// The names of the metrics file, the decision journal and the journal's snapshot in a job's folder.
 const (
 	MetricsFile   = "metrics.jsonl"
 	DecisionsFile = "decisions.jsonl"
+	SnapshotFile  = "decisions-snapshot.json"
 )
 
 // New returns a recorder for a job whose files are in dir. It writes nothing until [Recorder.Open] is called.

@@ -51,7 +51,7 @@ func mergeJob(from, to, aside string) error {
 	return os.Rename(from, to)
 }
 
-// progressIn returns the progress of the decisions in a job's folder. It reads all of them, because the last checkpoint
+// progressIn returns the progress of the decisions in a job's folder. It replays them, because the last checkpoint
 // of a job that has gone back is not its highest.
 func progressIn(dir string) ledger.Progress {
 	decided, err := metrics.ReadRecord(dir, ledger.State{})

@@ -61,7 +61,8 @@ func (f Folder) InheritJobs(v View) error {
 		}
 		for _, name := range other.Jobs() {
 			if from, to := other.Job(name), f.Job(name); submissionIn(from) > submissionIn(to) {
-				err = errors.Join(err, os.MkdirAll(to, 0o755), copyFile(from, to, metrics.DecisionsFile), copyFile(from, to, export.LabelFile))
+				err = errors.Join(err, os.MkdirAll(to, 0o755), copyFile(from, to, metrics.SnapshotFile),
+					copyFile(from, to, metrics.DecisionsFile), copyFile(from, to, export.LabelFile))
 			}
 		}
 	}

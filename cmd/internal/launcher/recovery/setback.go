@@ -49,12 +49,11 @@ func latestOf(j *localrun.History, backups []machines.LocalBackup) (latest machi
 	return latest
 }
 
-// stepTime returns the mean time of a job's steps since a local backup, which may be zero. It compares checkpoints of the
-// same timeline, so that stops do not count. If this machine has seen none, it uses the backup's age.
+// stepTime returns the mean time of a job's steps since a local backup, which may be zero. It compares recent checkpoints
+// of the same timeline, so that stops do not count. If this machine has seen none, it uses the backup's age.
 func (m Machine) stepTime(j *localrun.History, backup machines.LocalBackup) time.Duration {
-	decisions, _ := metrics.ReadLatestDecisions(m.Folder.Job(j.Record.Name)) // After an error there are none.
-	decisions = slices.DeleteFunc(decisions, func(d *ledger.Decision) bool {
-		return d.Kind != ledger.Checkpoint || d.Time == 0 || d.Step < backup.Checkpoint.Step
+	decisions := slices.DeleteFunc(metrics.ReadRecentCheckpoints(m.Folder.Job(j.Record.Name)), func(d *ledger.Decision) bool {
+		return d.Time == 0 || d.Step < backup.Checkpoint.Step
 	})
 	var seconds, steps int64
 	for i := 1; i < len(decisions); i++ {
