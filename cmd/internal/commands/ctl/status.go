@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
@@ -63,14 +64,19 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		} else if err != nil {
 			return c.printUnstored(ctx, link, err)
 		}
+		usage := make(chan []checkpoint.Usage, 1) // A silent server delays both requests, so they run together.
+		go func() { usage <- askUsage(ctx, admin.NATSRequester(link.NATS()), a, c.Job) }()
 		s := follow.NewPoller(link, rec).Status(ctx)
 		err = admin.CountCopies(ctx, link.NATS(), a, &s)
 		s.MissingRoutes = comm.MissingRoutes(ctx, link.NATS())
 		absence.AddTo(&s)
+		left := largeLeftBehind(<-usage)
 		if c.JSON {
-			return errors.Join(err, json.NewEncoder(cli.Out).Encode(statusJSON(s)))
+			out := statusJSON(s)
+			out.LeftBehind = left
+			return errors.Join(err, json.NewEncoder(cli.Out).Encode(out))
 		}
-		return errors.Join(err, c.print(cli.Out, &s, rec))
+		return errors.Join(err, c.print(cli.Out, &s, rec, left))
 	})
 }
 
@@ -80,6 +86,8 @@ type StatusJSON struct {
 	Since float64 `json:"waiting_seconds,omitempty"` // repeats WaitingFor.Seconds, for older scripts
 	// KeptSteps are the steps of the retained checkpoints of a run that has ended.
 	KeptSteps []uint64 `json:"kept_steps,omitempty"`
+	// LeftBehind is set if the job's folders of that name take more than its checkpoints.
+	LeftBehind *LeftBehind `json:"left_behind,omitempty"`
 }
 
 func statusJSON(s watch.Status) StatusJSON {
@@ -102,7 +110,7 @@ func wordsOf(rec *job.Record) statusWords {
 }
 
 // print writes the status as a table: the progress, what the job waits for, the checkpoint and the processes.
-func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error {
+func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record, left *LeftBehind) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	words := wordsOf(rec)
 	if s.State == watch.Unknown {
@@ -135,6 +143,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	c.verdict(w, s, rec)
 	printRecovery(w, s, words)
 	printBackups(w, s, words)
+	left.print(w)
 	fmt.Fprintf(w, "coordinator\t%s; metrics in %s\n", cmp.Or(s.Coordinator, rec.Coordinator), s.Dir)
 	if c.Verbose {
 		fmt.Fprintf(w, "decisions\t%d; recovery generation %d, rank assignment %d\n", s.Decisions, s.Timeline, s.View)
@@ -172,9 +181,11 @@ func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 	if err != nil { // The folder has only a local backup.
 		history = &localrun.History{}
 	}
+	left := largeLeftBehind(run.Usage(s.Job))
 	if c.JSON {
 		out := statusJSON(s)
 		out.KeptSteps = history.KeptSteps()
+		out.LeftBehind = left
 		return json.NewEncoder(cli.Out).Encode(out)
 	}
 	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
@@ -188,6 +199,7 @@ func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 	}
 	printRecovery(w, &s, words)
 	printChoices(w, run, history)
+	left.print(w)
 	fmt.Fprintf(w, "metrics\tin %s\n", s.Dir)
 	return w.Flush()
 }

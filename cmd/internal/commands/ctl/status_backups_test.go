@@ -19,7 +19,7 @@ func TestStatusShowsBackups(t *testing.T) {
 		Shards:  []watch.Shard{{ID: 0, Node: "ps-1", Backup: "ps-3", Present: true}, {ID: 1, Node: "ps-3", Present: true}},
 		Nodes:   []watch.Node{{Name: "ps-1", Shards: []int{0}}, {Name: "ps-3", Shards: []int{1}, Backups: []int{0}}}}
 	var out strings.Builder
-	if err := (&StatusCmd{Verbose: true}).print(&out, &s, &job.Record{Spec: job.Default()}); err != nil {
+	if err := (&StatusCmd{Verbose: true}).print(&out, &s, &job.Record{Spec: job.Default()}, nil); err != nil {
 		t.Fatal(err)
 	}
 	text := strings.Join(strings.Fields(out.String()), " ")

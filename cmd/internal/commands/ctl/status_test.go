@@ -42,7 +42,7 @@ func TestStatusShowsShardsOnlyWhenNeeded(t *testing.T) {
 		s := &watch.Status{Job: "j", State: watch.Running, Step: 3, Steps: 9, WaitingFor: c.wait, Workers: []watch.Worker{{Name: "w1", Alive: true}},
 			Shards: []watch.Shard{{ID: 0, Node: "ps-1", Present: true}, {ID: 1, Node: "ps-2", Present: true}}}
 		var out strings.Builder
-		if err := (&StatusCmd{Verbose: c.verbose}).print(&out, s, &job.Record{Spec: job.Default()}); err != nil {
+		if err := (&StatusCmd{Verbose: c.verbose}).print(&out, s, &job.Record{Spec: job.Default()}, nil); err != nil {
 			t.Fatal(err)
 		}
 		rows := strings.Join(regexp.MustCompile(`(?m)^\w+`).FindAllString(out.String(), -1), " ")
@@ -58,7 +58,7 @@ func TestStatusShowsAPendingMove(t *testing.T) {
 	for _, wait := range []*watch.Wait{nil, {Kind: watch.ForWorker, Names: []string{"w1"}, Text: "w1", Seconds: 240}} {
 		s := &watch.Status{Job: "j", State: watch.Running, Step: 3, Steps: 9, WaitingFor: wait, Moving: reason}
 		var out strings.Builder
-		if err := new(StatusCmd).print(&out, s, &job.Record{Spec: job.Default()}); err != nil {
+		if err := new(StatusCmd).print(&out, s, &job.Record{Spec: job.Default()}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Count(out.String(), reason) != 1 {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
@@ -33,6 +34,14 @@ func (r *Run) match(pattern string) (paths []string) {
 }
 
 func (r *Run) serverFolders() []string { return r.match("cluster/ps-*") }
+
+// Usage returns the disk usage of a job in each server's folder.
+func (r *Run) Usage(job string) (all []checkpoint.Usage) {
+	for _, server := range r.serverFolders() {
+		all = append(all, checkpoint.Dir{Path: filepath.Join(server, job)}.Usage())
+	}
+	return all
+}
 
 // Active reports whether a launcher is using the folder.
 func (r *Run) Active() bool {
