@@ -95,6 +95,9 @@ func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
 		if s.Job != jobName || !slices.Equal(s.NeededMachines, []string{"b", "c"}) || !strings.Contains(s.WaitingFor.Hint, "status on d and e") {
 			w.Errorf("job %q needs %v: %+v", s.Job, s.NeededMachines, s.WaitingFor)
 		}
+		if there, _ := absenceOn(old).Status(jobName); there.Step == 0 || !strings.Contains(there.WaitingFor.Hint, "Replacing b and c") {
+			w.Errorf("the old machine shows step %d and %+v", there.Step, there.WaitingFor)
+		}
 		w.recoverUnderScheduler()
 		w.await("the end of that report", func() bool { _, is := localrun.OnReplacement(lost[0].dir); return !is })
 	})
