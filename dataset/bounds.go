@@ -78,7 +78,22 @@ func (s Schema) MarshalJSON() ([]byte, error) {
 
 // ReadSchemaFile returns the JSON in a schema file that a person may have edited, converted to UTF-8. It refuses a
 // numeric column of a data frame that lacks a bound, because the column would be scaled wrongly or become constant.
+// It also refuses a site's schema that is not [SiteSchema.Trainable].
 func ReadSchemaFile(path string) ([]byte, error) {
+	text, err := readSchemaText(path)
+	if err != nil {
+		return nil, err
+	}
+	if site, err := decodeSiteSchema(text); err == nil { // Otherwise DecodeSchema reports what is wrong.
+		if err := site.Trainable(); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return text, nil
+}
+
+// readSchemaText is [ReadSchemaFile] for a schema that need not be trainable.
+func readSchemaText(path string) ([]byte, error) {
 	b, err := readFile(path)
 	if err != nil {
 		return nil, err

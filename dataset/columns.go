@@ -24,7 +24,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	out := &Schema{Format: "csv", Header: v.header, Cells: len(v.columns), Filled: s.Missing == MissingMean,
 		Label: Column{Name: v.columns[v.label].name, At: v.label}}
 	if v.reading >= typedReading {
-		out.Reading = v.reading
+		out.Reading = min(v.reading, StandardReading)
 	}
 	var errs []error
 	verdicts := make([]verdict, len(v.columns))
@@ -50,8 +50,8 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	}
 	reserved, wrong := s.named(v)
 	errs = append(errs, wrong...)
-	var wordy, holes []string // columns that need a word from the user
-	gaps := v.gaps
+	var wordy, holes []string  // columns that need a word from the user
+	gaps, lacking := v.gaps, 0 // Rows with a gap in any column, and missing cells in the used ones.
 	for i := range v.columns {
 		c, read := &v.columns[i], &verdicts[i]
 		kind, skip := "numbers", ""
@@ -131,12 +131,16 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 				hole += fmt.Sprintf(" (%q among numbers is none)", cmp.Or(c.none, noDate))
 			}
 			holes = append(holes, hole)
+			lacking += lacks
 		}
 		if used {
 			column.Written = read.written()
 			errs = append(errs, v.doubts(i, read, sum)...)
 		} else {
 			kind, read.made = "left out", nil
+		}
+		if s.partial && (used || skip == "empty") {
+			sum.counts = append(sum.counts, v.columnCounts(i, read))
 		}
 		if i == v.label {
 			out.Label = column
@@ -157,7 +161,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		errs = append(errs, fmt.Errorf("more than %d different words in %s: leave out what does not help with data.ignore, as in --set 'data.ignore=%s'", maxLevels, list(wordy, 20), yamlList(wordy)))
 	}
 	if len(holes) > 0 && (s.Missing == "" || s.Missing == MissingError) {
-		errs = append(errs, fmt.Errorf("%d rows lack cells, by column: %s; data.missing: mean fills them, drop leaves their rows out", gaps, list(holes, 20)))
+		errs = append(errs, fmt.Errorf("%d rows lack cells, by column: %s; data.missing: mean fills them, drop leaves their rows out", min(gaps, lacking), list(holes, 20)))
 	}
 	if len(out.Columns) == 0 && len(errs) == 0 {
 		errs = append(errs, errors.New("no columns are left to learn from"))
@@ -166,6 +170,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		errs = append(errs, labelErr)
 	} else {
 		sum.LabelDoubt = Printable(v.labelDoubt(out))
+	}
+	if out.Regression {
+		sum.classesAdvice = s.classesAdvice(v)
 	}
 	if len(errs) > 0 {
 		errs = append(errs, v.pairsError())
@@ -234,11 +241,11 @@ func (c *column) slips(words int) bool {
 	return c.strangers() > 0 && c.words+c.numbers >= 10*words && c.manyLevels()
 }
 
+// fewLevels is the number of different cells that may be meant as categories, as in a count with "3+" for the rest.
+const fewLevels = 20
+
 // manyLevels reports whether a column has too many different cells to be meant as categories.
-func (c *column) manyLevels() bool {
-	const fewLevels = 20 // as of a count with "3+" for the rest
-	return c.levels == nil || len(c.levels) > fewLevels
-}
+func (c *column) manyLevels() bool { return c.levels == nil || len(c.levels) > fewLevels }
 
 // onlyHuge reports whether nothing but infinities and very large numbers keep a column from being one of numbers.
 func (c *column) onlyHuge() bool { return c.huge > 0 && c.huge == c.words-c.nothing }
@@ -284,7 +291,7 @@ func (v *survey) doubts(i int, read *verdict, sum *Summary) (errs []error) {
 	}
 	words := names(c.levels)
 	if a, b := alike(words); a != b {
-		sum.Notes = append(sum.Notes, fmt.Sprintf("%s has %q and %q: they look alike, and are different words", v.title(i), a, b))
+		sum.Notes = append(sum.Notes, alikeNote(v.title(i), a, b))
 	}
 	if i == v.label || c.slips(c.words) {
 		return errs
@@ -334,18 +341,21 @@ func (v *survey) classes(read *verdict) ([]string, error) {
 	if c.levels == nil && c.longText {
 		return nil, fmt.Errorf("%s has text of more than %d bytes in a cell, too long for a class: name the column to predict with data.label", title, maxWord)
 	}
-	if c.levels == nil || known >= 10 && 3*n > 2*known {
+	if c.levels == nil || tooManyWords(n, known) {
 		advice := "name the column to predict with data.label"
 		if c.word != "" && c.numbers+c.odd > c.strangers() {
 			advice += fmt.Sprintf(", or for a regression correct %q in line %d, which is no number", c.word, c.wordLine)
 		}
 		return nil, fmt.Errorf("%s has %s different words in %d rows, %w: %s", title, count(n, c.levels == nil), known, errManyWords, advice)
 	}
-	if n < 2 {
+	if n < 2 && !v.partial {
 		return nil, fmt.Errorf("%s has one value only: name the column to predict with data.label", title)
 	}
 	return sortLabels(seen, &read.numerals), nil
 }
+
+// tooManyWords reports whether a label with n different words in the given number of rows cannot be meant as classes.
+func tooManyWords(n, rows int) bool { return rows >= 10 && 3*n > 2*rows }
 
 func count(n int, over bool) string {
 	if over {

@@ -12,6 +12,15 @@ import (
 // Schema reads all rows of a data frame or libsvm file and returns the schema that federated clients share: the columns with
 // their ranges, words and means. It contains no row. The summary is the one that [Source.Describe] returns.
 func (s Source) Schema() (*Schema, *Summary, error) {
+	set, sum, err := s.fitted()
+	if err != nil {
+		return nil, sum, err
+	}
+	return set.Schema, sum, sum.Doubt()
+}
+
+// fitted reads all rows, and fits their schema to them. The examples are not scaled.
+func (s *Source) fitted() (*Set, *Summary, error) {
 	sum := &Summary{}
 	set, err := s.read(sum)
 	if err != nil {
@@ -19,7 +28,7 @@ func (s Source) Schema() (*Schema, *Summary, error) {
 	}
 	set.Schema.Filled = set.Schema.Format == "csv"
 	s.fit(set.Schema, set.Train)
-	return set.Schema, sum, sum.Doubt()
+	return set, sum, nil
 }
 
 // NoExamples returns a data set that has the shape of s and no examples.
@@ -63,7 +72,7 @@ func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err er
 	if err != nil {
 		return nil, nil, err
 	}
-	if notes = slices.Concat(notes, r.Notes, r.replaced()); d.N > 0 && s.Format == "csv" {
+	if notes = slices.Concat(notes, r.Notes, r.replaced(), r.constants.notes(s.FeatureNames())); d.N > 0 && s.Format == "csv" {
 		notes = append(notes, s.outsideRanges(d)...)
 	}
 	valid := "one of " + list(s.Classes, 10)
@@ -105,6 +114,9 @@ func (s *Schema) eachRow(from *Source, f func(r *Reader, row Row, x []float32) e
 	}
 	defer file.Close() // The file is only read.
 	r, err := s.newReader(file, from.Separator, from.sheet(), false)
+	if err == nil {
+		r.constants = s.watchConstants()
+	}
 	if err == nil && r.enc != nil {
 		r.enc.unknownIsMissing = true
 	}

@@ -68,6 +68,7 @@ type Reader struct {
 	features  []feature
 	enc       *encoder
 	keepEmpty bool
+	constants *constantWatch // constants is nil unless a site reads its file.
 
 	last      []string        // last holds the cells of the latest row of a data frame, where they stood in training.
 	separator rune            // separator is 0 unless the input is a data frame of cells.
@@ -164,10 +165,14 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 // model sees it. The error is io.EOF after the last one.
 func (r *Reader) Next(x []float32) (Row, error) {
 	row, err := r.next(x)
-	if err == nil {
-		scale(x, r.features)
+	if err != nil {
+		return row, err
 	}
-	return row, err
+	if r.constants != nil {
+		r.constants.see(x)
+	}
+	scale(x, r.features)
+	return row, nil
 }
 
 // AtHand reports whether more input is already available, so that Next need not wait for it.

@@ -109,7 +109,8 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 	classes, err = v.classes(read)
 	amounts := v.numbersOrWords(v.label, true)
 	tooMany := errors.Is(err, errContinuous) || errors.Is(err, errManyWords)
-	detected := tooMany && amounts.kind == number && v.reading >= StandardReading && s.SchemaFile == ""
+	continuous := tooMany && amounts.kind == number && v.reading >= StandardReading
+	detected := s.SchemaFile == "" && (continuous || s.needsClasses() == "" && v.hasWholeAmounts(&amounts))
 	if !s.Regression && !detected || amounts.kind == missing {
 		return classes, err
 	}
@@ -124,7 +125,7 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 		return nil, fmt.Errorf("%s has %q in line %d, and a regression predicts numbers: %s", title, c.word, c.wordLine, advice)
 	case amounts.kind == word:
 		return nil, fmt.Errorf("%s does not hold numbers in one unit, which a regression predicts: %s", title, advice)
-	case c.lo == c.hi:
+	case c.lo == c.hi && !v.partial:
 		return nil, fmt.Errorf("%s has one value only: name the column to predict with data.label", title)
 	}
 	*read = amounts
@@ -164,8 +165,11 @@ func (s *Summary) RegressionLine() string {
 	if s.Regression == nil {
 		return ""
 	}
-	return Printable(fmt.Sprintf("regression on %s, a number from %.12g to %.12g (if that is an identifier, name the column to predict with data.label)",
-		s.Label, s.Regression.Min, s.Regression.Max))
+	advice := "if that is an identifier, name the column to predict with data.label"
+	if s.classesAdvice != "" {
+		advice += "; " + s.classesAdvice
+	}
+	return Printable(fmt.Sprintf("regression on %s, a number from %.12g to %.12g (%s)", s.Label, s.Regression.Min, s.Regression.Max, advice))
 }
 
 // RegressionLine is like [Summary.RegressionLine], with the range of the rows that s was derived from.
@@ -173,7 +177,7 @@ func (s *Schema) RegressionLine() string {
 	if !s.Regression {
 		return ""
 	}
-	return (&Summary{Label: cmp.Or(s.Label.Name, s.Label.title()), Regression: s.labelRange()}).RegressionLine()
+	return (&Summary{Label: s.labelTitle(), Regression: s.labelRange()}).RegressionLine()
 }
 
 // needsClasses returns the job's field for a setting of s that a continuous label cannot follow, or "".

@@ -53,4 +53,12 @@ func (m *moments) add(x float32) {
 	m.squares += float64(distance * (float64(x) - m.mean))
 }
 
+// merge adds the values that o has accumulated, by the formula of Chan, Golub and LeVeque. o must have some.
+func (m *moments) merge(o moments) {
+	distance, share := o.mean-m.mean, o.n/(m.n+o.n)
+	m.squares += o.squares + float64(distance*distance*m.n*share)
+	m.mean += float64(distance * share)
+	m.n += o.n
+}
+
 func (m *moments) deviation() float64 { return math.Sqrt(m.squares / max(1, m.n)) }

@@ -34,7 +34,9 @@ type Summary struct {
 	// LabelDoubt is a warning that the label may not be read as it is meant, or empty.
 	LabelDoubt string `json:"label_doubt,omitempty"`
 
-	converted []string // notes on the text
+	converted     []string       // notes on the text
+	classesAdvice string         // how a regression on whole amounts becomes a classification
+	counts        []columnCounts // of a site's part
 }
 
 // ClassSummary holds the label of a class and its number of examples.

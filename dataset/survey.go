@@ -39,6 +39,7 @@ type survey struct {
 
 	reading    int  // The version of the rules.
 	unlabelled bool // The label is not from the file.
+	partial    bool // As in [Source].
 	part       int  // The index of the folder's part that is being read.
 	repeats    int  // How often the first line occurs again. These rows are set aside until it is known whether it is a header.
 }
@@ -68,6 +69,7 @@ type column struct {
 	index                   *indexSurvey       // It is nil unless the column may be an index.
 	stored                  map[float64]*level // The levels of cells that the file stores as numbers.
 	text                    textSource
+	hasPoints               bool // Numbers between commas have decimal points. It is set only for a site's part.
 	storedIndex             bool // The file declares the column as the index of a data frame.
 	valueRange
 	spelling
@@ -89,7 +91,7 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 		return nil, err
 	}
 	defer r.close()
-	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}, reading: s.reading(), unlabelled: s.Unlabelled}
+	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}, reading: s.reading(), unlabelled: s.Unlabelled, partial: s.partial}
 	switch s.Decimal {
 	case DecimalComma:
 		v.plain.Comma = true
@@ -337,6 +339,8 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		}
 		if v.separator != ',' || v.decimal == DecimalComma { // else a point is the decimal mark
 			c.see(cell)
+		} else if v.partial {
+			c.hasPoints = c.hasPoints || strings.Contains(cell, ".")
 		}
 		kind = number
 	} else if isMissing(cell) {

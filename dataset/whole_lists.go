@@ -23,7 +23,7 @@ const wholeListsReading = 3
 // NewestReading returns the version of the reading rules that the commands give a new job with this source.
 func (s Source) NewestReading() int {
 	if s.Name == "csv" {
-		return StandardReading
+		return AmountsReading
 	}
 	return NewestReading
 }

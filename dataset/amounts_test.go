@@ -1,0 +1,91 @@
+package dataset
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// labelled returns a table of 600 rows with the given label.
+func labelled(name string, label func(i int) string) string {
+	return table(600, "x,"+name+"\n", func(i int) string { return fmt.Sprintf("%d,%s", i%7, label(i)) })
+}
+
+// prices returns labels with the given number of values, of which only the first occurs once.
+func prices(format string, values, from, step int) func(int) string {
+	return func(i int) string {
+		if i > 0 {
+			i = 1 + i%(values-1)
+		}
+		return fmt.Sprintf(format, from+step*i)
+	}
+}
+
+func TestWholeAmounts(t *testing.T) {
+	rent := prices("%d", 101, 800, 5)
+	but := func(row int, cell string) func(int) string {
+		return func(i int) string {
+			if i == row {
+				return cell
+			}
+			return rent(i)
+		}
+	}
+	for name, c := range map[string]struct {
+		label      func(int) string
+		source     Source
+		regression bool
+	}{
+		"rents":                {label: rent, regression: true},
+		"with decimals":        {label: prices("%d.00", 101, 800, 5), regression: true},
+		"with a unit":          {label: prices("$%d", 101, 800, 5), regression: true},
+		"negative ones":        {label: prices("%d", 101, -250, 5), regression: true},
+		"a missing one":        {label: but(9, "None"), regression: true},
+		"one gap":              {label: func(i int) string { return fmt.Sprint(min(i, 1) * (2 + i%100)) }, regression: true},
+		"100 values":           {label: prices("%d", 100, 800, 5)},
+		"no gap":               {label: prices("%d", 150, 0, 1)},
+		"none is single":       {label: but(9, "800")},
+		"two spellings of one": {label: but(9, "800.0")},
+		"equal lengths":        {label: prices("%d", 101, 1000, 5)},
+		"a leading zero":       {label: but(9, "07")},
+		"a word":               {label: but(9, "ask")},
+		"declared words":       {label: rent, source: Source{Words: []string{"y"}}},
+		"needs classes":        {label: rent, source: Source{Trial: Trial{Balance: true}}},
+		"reading 6":            {label: rent, source: Source{Reading: StandardReading}},
+	} {
+		if c.source.Reading == 0 {
+			c.source.Reading = AmountsReading
+		}
+		c.source.Missing = MissingMean
+		sum, err := described(t, labelled("y", c.label), c.source)
+		if err != nil || (sum.Regression != nil) != c.regression || strings.Contains(sum.Line(), "data.words=y gives classes") != c.regression {
+			t.Errorf("%s: got %s, %v", name, sum.Line(), err)
+		}
+	}
+	if sum, err := described(t, labelled("y", rent), Source{}); err != nil || sum.Regression != nil {
+		t.Errorf("a source that names no reading: got %s, %v", sum.Line(), err)
+	}
+}
+
+func TestNamesOfCodes(t *testing.T) {
+	for want, names := range map[bool][]string{
+		true:  {"id", "product_id", "productID", "ProductIDs", "IDNumber", "ZIP", "ZipCode", "postcode", "class 2", "Label", "sub-categories", "userid"},
+		false: {"", "price", "paid", "highest bid", "VALID_DAYS", "classroom_size", "width", "zipped_bytes", "número"},
+	} {
+		for _, name := range names {
+			sum, err := described(t, labelled(name, prices("%d", 101, 800, 5)), Source{Reading: AmountsReading, Label: "2"})
+			if err != nil || (sum.Regression == nil) != want {
+				t.Errorf("%q: got %s, %v", name, sum.Line(), err)
+			}
+		}
+	}
+}
+
+// Release 0.9.0 refuses a schema of a later reading, and computes the same digest for a job with data.regression.
+func TestAmountsAreARegressionOfReadingSix(t *testing.T) {
+	text := labelled("rent", prices("%d", 101, 800, 5))
+	got, want := loadText(t, text, Source{Reading: AmountsReading}), loadText(t, text, Source{Reading: StandardReading, Regression: true})
+	if got.Digest != want.Digest || schemaText(t, got.Schema) != schemaText(t, want.Schema) {
+		t.Errorf("got %s, want %s", schemaText(t, got.Schema), schemaText(t, want.Schema))
+	}
+}
