@@ -49,7 +49,7 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 		}
 		refuse(name, why)
 	}
-	if s.Data.Reading != 0 && to.Data.Reading != 0 && s.Data.Reading != to.Data.Reading {
+	if s.Data.Reading != 0 && to.Data.Reading != 0 && recordedReading(s.Data.Reading) != recordedReading(to.Data.Reading) {
 		refuse("data.reading", "its model fits the table as it was read")
 	}
 	if x, y := s.Encoding, to.Encoding; x != y && (x.Feedback() || y.Feedback() || x.Push == Seeds || y.Push == Seeds || s.HasFragments()) {

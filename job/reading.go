@@ -9,6 +9,10 @@ const (
 	standardReading = 6
 )
 
+// recordedReading returns the version that a record has for a reading. Version 7 only decides whether the label is a
+// number, and the record has that decision in data.regression.
+func recordedReading(reading int) int { return min(reading, standardReading) }
+
 // standardized reports whether the data are read by rules that standardise numbers. The digest does not show that.
 func (d *DataRecord) standardized() bool { return d != nil && d.Reading >= standardReading }
 

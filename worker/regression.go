@@ -1,8 +1,10 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"tributary/dataset"
 	"tributary/job"
@@ -21,6 +23,36 @@ func withLabelOf(s *job.Spec, set *dataset.Set) (*job.Spec, error) {
 	regression := *s
 	regression.Data.Regression = true
 	return &regression, regression.Validate()
+}
+
+// needsClasses reports whether a job would be refused as a regression, or names a schema or a model that is not known
+// to predict a number. Whole amounts stay classes in such a job.
+func needsClasses(s *job.Spec) bool {
+	if s.Data.Regression {
+		return false
+	}
+	if s.Data.Schema != "" {
+		if schema, err := namedSchema(s); err != nil || !schema.Regression {
+			return true
+		}
+	}
+	classifies := func(f modelFile) bool {
+		schema := schemaOfModel(f.path)
+		return schema == nil || !schema.Regression
+	}
+	regression := *s
+	regression.Data.Regression = true
+	return slices.ContainsFunc(modelFiles(s), classifies) || hasNewProblem(&regression, s)
+}
+
+// hasNewProblem reports whether changed has an invalid field that is valid in s.
+func hasNewProblem(changed, s *job.Spec) bool {
+	var before, after job.Problems
+	errors.As(s.Validate(), &before)
+	errors.As(changed.Validate(), &after)
+	return slices.ContainsFunc(after, func(p job.Problem) bool {
+		return !slices.ContainsFunc(before, func(known job.Problem) bool { return known.Path == p.Path && known.Text == p.Text })
+	})
 }
 
 // squaredError converts a regression model's loss to the squared error in the label's own units.

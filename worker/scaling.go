@@ -11,8 +11,17 @@ import (
 )
 
 // NewJobReading returns the data.reading that the commands give a new job on a table that names none. It is the newest,
-// unless the job names a schema or a model whose numbers are not standardised, or saves a continual-learning state.
+// unless the job needs classes, names a schema or a model whose numbers are not standardised, or saves a
+// continual-learning state.
 func NewJobReading(s *job.Spec) int {
+	if reading := newJobScaling(s); reading < dataset.StandardReading || needsClasses(s) {
+		return reading
+	}
+	return dataset.AmountsReading
+}
+
+// newJobScaling returns the reading that has the scaling of a new job.
+func newJobScaling(s *job.Spec) int {
 	if loss, _ := objective.Lookup(s.Loss.Rule); loss.Past != nil {
 		// The state that this objective saves cannot be converted, and the next task may have to scale by range.
 		return cmp.Or(inheritedReading(s), dataset.RangeReading)
@@ -24,10 +33,12 @@ func NewJobReading(s *job.Spec) int {
 // version, schema or model keeps the scaling by range, so that Go programs keep their results.
 func ReadingOf(s *job.Spec) int {
 	switch {
+	case s.Data.Reading == dataset.AmountsReading && needsClasses(s):
+		return dataset.StandardReading
 	case s.Data.Reading != 0:
 		return s.Data.Reading
 	case s.Data.Regression:
-		return NewJobReading(s)
+		return newJobScaling(s)
 	}
 	return cmp.Or(inheritedReading(s), dataset.RangeReading)
 }

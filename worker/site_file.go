@@ -73,7 +73,8 @@ func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Si
 		if task.Train, notes, err = task.Schema.ReadExamples(path, rec.Spec.Data.Missing); err != nil {
 			return nil, err
 		}
-		for _, note := range notes {
+		log.Info(task.DataSummary(), "file", path, "rows", task.Train.N)
+		for _, note := range append(notes, task.Warnings()...) {
 			log.Warn(note, "file", path)
 		}
 		return &fileSite{task: task, log: log.With("file", path)}, nil

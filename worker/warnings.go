@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"tributary/dataset"
 	"tributary/objective"
 	"tributary/optim"
 )
@@ -32,9 +33,34 @@ func (t *Task) Warnings() (all []string) {
 	}
 	if t.Set != nil && t.Summary != nil {
 		all = append(all, t.Summary.SchemaNotes...)
-		if t.Summary.LabelDoubt != "" {
-			all = append(all, t.Summary.LabelDoubt)
-		}
+	}
+	if doubt := t.LabelDoubt(); doubt != "" {
+		all = append(all, doubt)
 	}
 	return append(all, t.Spec.PrivacyWarnings()...)
+}
+
+// LabelDoubt returns the one of [Task.Warnings] that says that the label may not be read as it is meant, or "".
+func (t *Task) LabelDoubt() string {
+	switch {
+	case t.Set == nil:
+	case t.Summary != nil:
+		return t.Summary.LabelDoubt
+	case t.Schema != nil:
+		return t.Schema.LabelDoubt()
+	}
+	return ""
+}
+
+// DataSummary says in one line how the job's file was read, with all notes. For registered clients it describes their
+// schema, and for built-in data it is empty. Every command that trains prints it, and [Task.Warnings].
+func (t *Task) DataSummary() string {
+	switch d := &t.Spec.Data; {
+	case t.Set == nil:
+	case d.Path != "" && t.Summary != nil:
+		return dataset.Printable(d.Path) + ": " + t.Summary.Line()
+	case t.Spec.HasRegisteredClients() && t.Schema != nil:
+		return dataset.Printable(d.Schema) + ": " + t.Schema.Line()
+	}
+	return ""
 }

@@ -59,7 +59,7 @@ var about = []Field{
 	{Path: "data.sheet", Range: "name of a sheet", Meaning: "Sheet of an Excel workbook; none: the only visible one with data."},
 	{Path: "data.zero_based", Range: "true, false", Meaning: "Whether the indexes of a libsvm file start at 0; none: detected."},
 	{Path: "data.client", Range: "name of a column", Meaning: "Column of a csv file that names the owner of a row, for the partition natural. It is no feature."},
-	{Path: "data.reading", Range: "1 to 6; 0: the newest", Meaning: "Version of the rules by which a table is read. A run records it; 1 is that of release 0.1.0, 2 that of 0.2.0 (3 with lists and auctions), 4 that of 0.3.0, and 5 that of 0.4.0 to 0.8.0. 6 standardises numbers. With 0, a job keeps the scaling of a schema or model that it names, and a Go program gets 5."},
+	{Path: "data.reading", Range: "1 to 7; 0: the newest", Meaning: "Version of the rules by which a table is read. A run records it; 1 is that of release 0.1.0, 2 that of 0.2.0 (3 with lists and auctions), 4 that of 0.3.0, and 5 that of 0.4.0 to 0.8.0. 6, of 0.9.0, standardises numbers, and 7 reads a label of whole amounts as a number. With 0, a job keeps the scaling of a schema or model that it names, and a Go program gets 5."},
 	{Path: "data.columns", Range: "map of names to columns", Meaning: "Columns of a csv file that an objective needs, by the objective's name for them, as in {bid: price, auction: page}; weights: how much each row counts. They are no features."},
 	{Path: "data.alpha", Range: "0 to 1000", Meaning: "synthetic: how much the models of clients differ."},
 	{Path: "data.beta", Range: "0 to 1000", Meaning: "synthetic: how much their examples differ."},
