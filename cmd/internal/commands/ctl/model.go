@@ -338,7 +338,7 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	if len(o.Measures) > 0 {
 		fmt.Fprintln(w, results.MeasuresLine(o.Measures, ""))
 	}
-	for _, line := range o.Baseline.Lines() {
+	for _, line := range results.Remarks(task, o.Measures, o.Baseline) {
 		fmt.Fprintln(w, line)
 	}
 	switch prefix := strings.TrimSuffix(out, ".safetensors") + "-"; {

@@ -49,9 +49,6 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 	for _, text := range jobfile.SearchWarnings(spec) {
 		fmt.Fprintln(besides(c.Out), "warning:", text)
 	}
-	if text := jobflags.DescribeRegression(rec); text != "" {
-		fmt.Fprintln(besides(c.Out), text)
-	}
 	c.Timeout += c.ForServers
 	if c.Out != "" || worker.HasInitialParams(spec) { // Training and the upload of initial parameters may take any length of time.
 		c.Timeout = follow.NoTimeout
@@ -62,10 +59,11 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 			return err
 		}
 		if c.ChoseReading {
-			if rec, err = rundir.KeepDataSettings(rec, old); err != nil {
+			if rec, err = rundir.KeepDataSettings(rec, old, c.Combined.Given("data.regression")); err != nil {
 				return err
 			}
 		}
+		jobflags.DescribeData(besides(c.Out), rec)
 		if old == nil {
 			if err := admin.CheckFirst(ctx, comm.Raw(link.Control), a, rec.Spec); err != nil {
 				return err

@@ -93,7 +93,8 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 		return nil, err
 	}
 	if flags.ChoseReading { // The rows must be scaled as in the model's training.
-		spec.Data.Reading = worker.NewJobReading(&job.Spec{Model: job.Model{Init: path}})
+		table := job.Data{Name: spec.Data.Name, Path: spec.Data.Path}
+		spec.Data.Reading = worker.NewJobReading(&job.Spec{Model: job.Model{Init: path}, Data: table})
 	}
 	if f.Job == "" {
 		rundir.AnchorPaths(filepath.Dir(file), spec)

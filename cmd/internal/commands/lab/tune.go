@@ -71,7 +71,7 @@ func (c *TuneCmd) load() (*job.Spec, error) {
 			return nil
 		}
 		if !s.IsSearch() { // Loading a search has done this.
-			jobflags.DetectRegression(s)
+			c.DetectRegression(s)
 		}
 		return s.Trial().Validate()
 	})
@@ -83,6 +83,20 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
+	loaded := *s
+	if _, err = c.addSearch(s); err == nil {
+		return s, nil
+	}
+	if *s = loaded; c.KeepClasses(s) { // A flag such as --maximise accuracy may need classes.
+		if _, again := c.addSearch(s); again == nil {
+			return s, nil
+		}
+	}
+	return nil, err
+}
+
+// addSearch applies the flags to the search of s, and returns s.
+func (c *TuneCmd) addSearch(s *job.Spec) (*job.Spec, error) {
 	x := &s.Search
 	if !s.IsSearch() {
 		*x = jobfile.DefaultSearch

@@ -14,6 +14,7 @@ import (
 // DataCmd is the command `data`, which shows how a data file would be parsed.
 type DataCmd struct {
 	File       string   `arg:"" help:"CSV, JSON, Parquet, Excel or libsvm file, plain or gzipped, or a folder of parts; - is standard input." placeholder:"FILE"`
+	More       []string `arg:"" optional:"" help:"Further schemas of sites, which -o combines with the schema FILE." placeholder:"FILE"`
 	Format     string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:"" placeholder:"FORMAT"`
 	Label      string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
 	Separator  string   `help:"As data.separator." placeholder:"CHAR"`
@@ -25,16 +26,20 @@ type DataCmd struct {
 	ZeroBased  string   `help:"As data.zero_based: true or false." enum:",true,false" default:"" placeholder:"BOOL"`
 	Regression bool     `help:"As data.regression: read the label as a number, even if its values could be classes." env:"-"`
 	Reading    int      `help:"As data.reading; with 5, -o writes a schema that release 0.8.0 reads (default: the newest)." placeholder:"N" env:"-"`
-	Out        string   `short:"o" help:"Save the file's schema here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
+	Out        string   `short:"o" help:"Save the file's schema, or the combined schema, here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
 	JSON       bool     `name:"json" help:"Print JSON."`
 }
 
 // Run prints a summary of the file's rows and columns, even if the file cannot be used for training. With -o it saves
 // the file's schema instead, and with --split it divides the rows into one file per client of a federated job.
+// Given the schemas of several sites, it combines them.
 func (c *DataCmd) Run() error {
 	if c.File == "-" {
 		c.File = os.Stdin.Name()
+	}
+	if len(c.More) > 0 || isSchemaFile(c.File) {
+		return c.combine()
 	}
 	if c.Format == "" {
 		var err error

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
@@ -19,19 +20,41 @@ import (
 const schemaFile = "schema.json"
 
 func (c *DataCmd) saveSchema(source dataset.Source) error {
-	schema, sum, err := source.Schema()
+	site, sum, err := source.SiteSchema()
 	if err != nil {
 		return err
 	}
-	if err := c.writeSchema(c.Out, schema); err != nil || c.Out == "-" {
+	return c.save(site, sum.Line(), sum.LabelDoubt)
+}
+
+// save writes a schema to c.Out, and prints its summary, the doubt about its label if there is one, and the next step.
+func (c *DataCmd) save(site *dataset.SiteSchema, summary, doubt string) error {
+	if err := c.writeSchema(c.Out, site); err != nil {
 		return err
 	}
-	fmt.Printf("%s\nschema saved in %s: the columns' names, ranges, means, scales and words, and no rows\n", sum.Line(), c.Out)
-	fmt.Printf("use it in a federated job with data: {name: local, schema: %s}\n", c.Out)
+	w := os.Stdout
+	if c.Out == "-" {
+		w = os.Stderr
+	}
+	fmt.Fprintln(w, summary)
+	if doubt != "" {
+		fmt.Fprintln(w, "warning:", doubt)
+	}
+	untrainable := site.Trainable()
+	if untrainable != nil {
+		fmt.Fprintln(w, "warning:", untrainable)
+	}
+	if c.Out == "-" {
+		return nil
+	}
+	fmt.Printf("schema saved in %s: the columns' names, extreme values, means, scales, words and counts, and no rows\n", c.Out)
+	if untrainable == nil {
+		fmt.Printf("use it in a federated job with data: {name: local, schema: %s}\n", c.Out)
+	}
 	return nil
 }
 
-func (c *DataCmd) writeSchema(path string, schema *dataset.Schema) error {
+func (c *DataCmd) writeSchema(path string, schema *dataset.SiteSchema) error {
 	text, err := json.MarshalIndent(schema, "", "  ")
 	if err != nil {
 		return err
@@ -46,14 +69,20 @@ func (c *DataCmd) writeSchema(path string, schema *dataset.Schema) error {
 	return os.WriteFile(path, text, 0o644)
 }
 
-// spareInput returns an error if writing to path would overwrite the data file.
+// spareInput returns an error if writing to path would overwrite a file that the command reads.
 func (c *DataCmd) spareInput(path string) error {
-	in, errIn := os.Stat(c.File)
-	out, errOut := os.Stat(path)
-	if errIn == nil && errOut == nil && os.SameFile(in, out) {
-		return fmt.Errorf("%s is the data file, and would be overwritten: give -o another name", path)
+	if slices.ContainsFunc(c.files(), func(in string) bool { return sameFile(in, path) }) {
+		return fmt.Errorf("%s is an input, and would be overwritten: give -o another name", path)
 	}
 	return nil
+}
+
+func (c *DataCmd) files() []string { return append([]string{c.File}, c.More...) }
+
+func sameFile(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
 // split writes the data of each simulated client of the job c.Split, and their schema, into the folder c.Out. The flags
@@ -90,7 +119,7 @@ func (c *DataCmd) split() error {
 	if err != nil {
 		return fmt.Errorf("split for %s: %w", c.Split, err)
 	}
-	if err := c.writeSchema(filepath.Join(c.Out, schemaFile), schema); err != nil {
+	if err := c.writeSchema(filepath.Join(c.Out, schemaFile), &dataset.SiteSchema{Schema: schema}); err != nil {
 		return err
 	}
 	fmt.Printf("saved %s and the training rows of %d clients, client-0.csv and so on, in %s\n", schemaFile, spec.Federated.Clients, c.Out)

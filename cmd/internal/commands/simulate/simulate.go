@@ -164,8 +164,11 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 		}
 	}
 	defer func() { r.task = nil }() // This frees the task's data.
-	if text := r.task.Summary.RegressionLine(); text != "" {
-		fmt.Printf("data           %s\n", text)
+	if summary := r.task.DataSummary(); summary != "" {
+		fmt.Printf("data           %s\n", summary)
+	}
+	for _, text := range r.task.Warnings() {
+		fmt.Printf("warning        %s\n", text)
 	}
 	if r.spec.HasFragments() {
 		return c.simulateLearners(ctx, r)
@@ -208,15 +211,9 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 	return r.save(l, w, &last, time.Since(begin))
 }
 
-// announce prints, before a run starts, its data, its participants, its method and the memory that it needs.
+// announce prints, before a run starts, its participants, its method and the memory that it needs.
 func (r *simulated) announce() error {
 	s := r.spec
-	for _, decided := range r.task.Summary.Changes() {
-		fmt.Printf("data           %s\n", decided)
-	}
-	for _, text := range r.task.Warnings() {
-		fmt.Printf("warning        %s\n", text)
-	}
 	if s.IsDecentralized() {
 		r.announceNetwork()
 		return nil
@@ -312,7 +309,7 @@ func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took 
 	}
 	fmt.Printf("%s after %d of %d rounds in %.1f s\n", r.State, last.Round, r.spec.StepCount(), took.Seconds())
 	fmt.Println(results.MeasuresLine(measures, r.task.Tried()))
-	for _, line := range baseline.Lines() {
+	for _, line := range results.Remarks(r.task, measures, baseline) {
 		fmt.Println(line)
 	}
 	if last.Apart != nil {

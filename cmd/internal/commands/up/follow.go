@@ -162,7 +162,7 @@ func (u *Runner) ended(s *watch.Status, took time.Duration) error {
 	u.log.Info("ended", "state", s.State, "step", o.Step, o.Measures[0].Name, o.Measures[0].Value, "took", took)
 	u.show.Printf("%s after %d of %d %ss in %.1f s", s.State, o.Step, s.Steps, u.show.Unit, took.Seconds())
 	u.show.Printf("%s", results.MeasuresLine(o.Measures, u.task.Tried()))
-	for _, line := range o.Baseline.Lines() {
+	for _, line := range results.Remarks(u.task, o.Measures, o.Baseline) {
 		u.show.Printf("%s", line)
 	}
 	if err := errors.Join(u.solved(o), u.curvatures(o)); err != nil {

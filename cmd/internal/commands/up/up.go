@@ -231,8 +231,8 @@ func (u *Runner) announce() {
 		u.show.Printf("job %s: %s on %s (%d training, %d test examples), %s, %d %ss", s.Name, u.modelName(), u.task.Train.Name, u.task.Train.N, u.task.Test.N,
 			cmp.Or(s.Decentralized.Rule, s.Optimizer.Rule), s.StepCount(), u.show.Unit)
 	}
-	if s.Data.Path != "" {
-		u.show.Printf("%s: %s", s.Data.Path, u.task.Summary.Line())
+	if summary := u.task.DataSummary(); summary != "" {
+		u.show.Printf("%s", summary)
 	}
 	if s.IsSearch() {
 		u.show.Printf("%d trials are chosen at a time, and %d workers run them, %s", u.pipe.Ranks, s.Workers, how)

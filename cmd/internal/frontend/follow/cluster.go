@@ -151,6 +151,9 @@ func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Wri
 			if show.Done(&s); s.State == watch.Stopped {
 				fmt.Fprintf(out, "warning: job %q was stopped at step %d of %d, before its end: %s\n", rec.Name, s.Step, s.Steps, s.Reason)
 			}
+			for _, text := range siteWarnings(rec, &s) {
+				fmt.Fprintln(out, "warning:", text)
+			}
 			return nil
 		}
 		show.Status(&s)

@@ -42,6 +42,8 @@ type Flags struct {
 	Combined    *jobfile.Combined `kong:"-"`
 	// ChoseReading says that the job's data.reading is the default, and not the user's.
 	ChoseReading bool `kong:"-"`
+	// detectedRegression says that [Flags.DetectRegression] has set data.regression.
+	detectedRegression bool
 }
 
 // PrintOrigins prints the main settings of the loaded federated job, each with its value and the source that set it.
@@ -103,7 +105,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 			s.World = shaped.World
 		}
 		if s.IsSearch() {
-			DetectRegression(s)
+			f.DetectRegression(s)
 		}
 	}
 	if err := rundir.ReadRoster(s); err != nil {

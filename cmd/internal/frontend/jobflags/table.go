@@ -1,6 +1,8 @@
 package jobflags
 
 import (
+	"fmt"
+	"io"
 	"os"
 
 	"tributary/dataset"
@@ -12,34 +14,48 @@ import (
 func (f *Flags) chooseReading(s *job.Spec) {
 	f.ChoseReading = s.Data.IsTable() && s.Data.Reading == 0
 	// The saved job of a sparse model has the newest reading, although the model that it may now name scales by range.
-	sparse := !f.Saved && s.Model.Kind == "sparse" && s.Data.Reading == dataset.StandardReading
-	if f.ChoseReading || sparse {
+	sparse := !f.Saved && s.Model.Kind == "sparse" && s.Data.Reading >= dataset.StandardReading
+	if f.ChoseReading {
 		s.Data.Reading = worker.NewJobReading(s)
+	} else if sparse && s.Data.Reading <= dataset.AmountsReading {
+		s.Data.Reading = min(s.Data.Reading, worker.NewJobReading(s))
 	}
 }
 
 // DetectRegression sets data.regression if the label of the job's table is continuous. Other jobs learn that when they
 // load their data, but a search names its metrics before. An unreadable table is reported when it is loaded.
-func DetectRegression(s *job.Spec) {
+func (f *Flags) DetectRegression(s *job.Spec) {
 	info, err := os.Stat(s.Data.Path)
 	if !s.Data.IsTable() || s.Data.Regression || err != nil || !info.Mode().IsRegular() && !info.IsDir() {
 		return // A pipe can be read only once.
 	}
+	whole := *s
+	new(Flags).chooseReading(&whole)
 	trial := s.Trial()
-	new(Flags).chooseReading(trial)
+	trial.Data.Reading = worker.ReadingOf(&whole) // The search's goal may need classes.
 	if set, err := worker.Load(trial); err == nil {
 		s.Data.Regression = set.Train.Continuous
+		f.detectedRegression = set.Train.Continuous
 	}
 }
 
-// DescribeRegression announces the regression of a job and its column. It returns "" for other jobs.
-func DescribeRegression(rec *job.Record) string {
-	if rec.Data == nil {
-		return ""
+// KeepClasses undoes [Flags.DetectRegression], so that a label of whole amounts has classes. It reports whether a
+// regression had been detected.
+func (f *Flags) KeepClasses(s *job.Spec) bool {
+	if f.detectedRegression {
+		s.Data.Regression = false
+		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
 	}
-	schema, err := dataset.DecodeSchema(rec.Data.Schema)
-	if err != nil {
-		return "" // A job without data has no schema.
+	return f.detectedRegression
+}
+
+// DescribeData prints how the file or the schema of a new record was read.
+func DescribeData(w io.Writer, rec *job.Record) {
+	if rec.Data == nil || rec.Data.Summary == "" {
+		return
 	}
-	return schema.RegressionLine()
+	fmt.Fprintln(w, rec.Data.Summary)
+	for _, text := range rec.Data.Warnings {
+		fmt.Fprintln(w, "warning:", text)
+	}
 }

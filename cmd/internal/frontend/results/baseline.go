@@ -37,6 +37,18 @@ func BaselineOf(task *worker.Task, params []float32, measures []measure.Value) (
 	return b, nil
 }
 
+// Remarks returns the lines that follow the final measures in a run's report. task and baseline may be nil.
+func Remarks(task *worker.Task, measures []measure.Value, baseline *rundir.Baseline) []string {
+	lines := baseline.Lines()
+	if text := rundir.FitWarning(measures); text != "" {
+		lines = append(lines, "warning        "+text+": "+rundir.FitAdvice)
+	}
+	if baseline != nil && task != nil && task.LabelDoubt() != "" {
+		lines = append(lines, "warning        "+task.LabelDoubt())
+	}
+	return lines
+}
+
 func className(task *worker.Task, class int) string {
 	if task.Schema != nil && class < len(task.Schema.Classes) {
 		return task.Schema.Classes[class]

@@ -174,6 +174,10 @@ func (r *run) say() watch.Verdict {
 				v.Text += "; " + warning
 			}
 		}
+		if warning := rundir.FitWarning(s.Measured()); warning != "" {
+			v.Level = watch.Late
+			v.Text += "; " + warning
+		}
 		if s.State == watch.Stopped {
 			v.Hint, v.Command = "Resume with:", r.folder.resume()
 		}

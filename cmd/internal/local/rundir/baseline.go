@@ -27,6 +27,19 @@ func (b *Baseline) Warning() string {
 	return fmt.Sprintf("the model predicts only one class, %.60q, for all test rows", *b.OnlyPrediction)
 }
 
+// FitWarning returns a warning if the final measures of a regression have a negative R², and otherwise "".
+func FitWarning(measures []measure.Value) string {
+	for _, m := range measures {
+		if (m.Name == measure.R2.Name || m.Name == measure.ClientR2.Name) && m.Value < 0 {
+			return fmt.Sprintf("the %s is negative, so the model predicts worse than the mean of the labels", m.Title)
+		}
+	}
+	return ""
+}
+
+// FitAdvice follows a [FitWarning] in a run's report.
+const FitAdvice = "check the label column and the learning rate, or train longer"
+
 // Lines returns the lines that follow the accuracy in a run's report. A nil baseline has none.
 func (b *Baseline) Lines() []string {
 	if b == nil {

@@ -30,11 +30,16 @@ func ParseJob(file []byte) (*job.Spec, error) {
 
 // KeepDataSettings returns rec with the parser version of old, the stored job, so that submitting the same job file
 // again still describes the same job. Call it only if the user has named no version. The argument old may be nil.
-func KeepDataSettings(rec, old *job.Record) (*job.Record, error) {
-	if old == nil || rec.Data == nil || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {
+// namesRegression says whether the user has set data.regression. If not, a stored job also keeps its classes.
+func KeepDataSettings(rec, old *job.Record, namesRegression bool) (*job.Record, error) {
+	if old == nil || rec.Data == nil || old.Spec.Data.Reading == 0 {
 		return rec, nil
 	}
 	s := *rec.Spec
 	s.Data.Reading = old.Spec.Data.Reading
+	s.Data.Regression = s.Data.Regression && (namesRegression || old.Spec.Data.Regression)
+	if s.Data.Reading == rec.Data.Reading && s.Data.Regression == rec.Spec.Data.Regression {
+		return rec, nil
+	}
 	return worker.NewRecord(&s)
 }

@@ -19,7 +19,9 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/dataset"
 	"tributary/job"
+	"tributary/worker"
 )
 
 // Cmd is the command `bench compare`, which tunes the learning rates of several variants of a job and compares their
@@ -43,7 +45,8 @@ type comparison struct {
 	Target   float64  // the accuracy at which a run ends; 0 means no target
 	Variants []variant
 
-	rounds bool // The jobs are federated, so progress is counted in rounds instead of steps.
+	rounds  bool // The jobs are federated, so progress is counted in rounds instead of steps.
+	classes bool // The target or a variant needs classes.
 }
 
 type variant struct {
@@ -145,6 +148,9 @@ func (x *comparison) fields() []string { return slices.Sorted(maps.Keys(x.Varian
 
 // run tunes all variants and then measures them.
 func (x *comparison) run(ctx context.Context, runs *kept) error {
+	if err := x.readData(); err != nil {
+		return err
+	}
 	var specs []*job.Spec
 	var grids [][][]string
 	for i := range x.Variants {
@@ -221,5 +227,35 @@ func (x *comparison) sets(v *variant, point []string) []string {
 }
 
 func (x *comparison) spec(v *variant, point []string, seed uint64) (*job.Spec, error) {
-	return (&jobflags.Flags{File: x.Job, Set: append(x.sets(v, point), fmt.Sprint("seed=", seed))}).Load()
+	s, err := (&jobflags.Flags{File: x.Job, Set: append(x.sets(v, point), fmt.Sprint("seed=", seed))}).Load()
+	if err == nil && x.classes {
+		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
+	}
+	return s, err
+}
+
+// readData decides whether a label of whole amounts keeps its classes, and prints how a file is read. All variants
+// share their data, so one variant that needs classes decides for all.
+func (x *comparison) readData() (err error) {
+	x.classes = x.Target > 0
+	var s *job.Spec
+	for i := range x.Variants {
+		v := &x.Variants[i]
+		for _, p := range points(v.Grid) {
+			if s, err = x.spec(v, p, x.Tune); err != nil {
+				return err
+			}
+			x.classes = x.classes || worker.ReadingOf(s) < dataset.AmountsReading
+		}
+	}
+	if !s.Data.IsTable() {
+		return nil
+	}
+	if x.classes {
+		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
+	}
+	if rec, err := worker.NewRecord(s); err == nil { // The runs report what keeps them from reading the file.
+		jobflags.DescribeData(os.Stderr, rec)
+	}
+	return nil
 }

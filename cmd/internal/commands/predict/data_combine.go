@@ -1,0 +1,80 @@
+package predict
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"tributary/dataset"
+)
+
+// isSchemaFile reports whether a file holds a schema. JSON is also a format of tables, so the name does not tell.
+func isSchemaFile(path string) bool {
+	const largest = 8 << 20 // No job's record holds a larger schema.
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() > largest {
+		return false
+	}
+	if text, err := os.ReadFile(path); err != nil || !bytes.Contains(text[:min(len(text), 8)], []byte("{")) {
+		return false // This spares most tables from being decompressed and decoded.
+	}
+	_, err := dataset.ReadSiteSchema(path)
+	return err == nil
+}
+
+// combine saves the schema that the pooled rows of several sites would have, from the sites' own schemas.
+func (c *DataCmd) combine() error {
+	sites, err := c.readSchemas()
+	if err != nil {
+		return err
+	}
+	if flags := c.tableFlags(); len(flags) > 0 {
+		return fmt.Errorf("%s is for a table, and %s is a schema: use it where each site writes its schema", strings.Join(flags, ", "), c.File)
+	}
+	if c.Out == "" {
+		return fmt.Errorf("%s is a schema, and no table: name a file for the combined schema with -o", c.File)
+	}
+	combined, err := dataset.CombineSchemas(sites...)
+	if err != nil {
+		return err
+	}
+	summary := fmt.Sprintf("%d rows in %d schemas, %s", combined.Rows(), len(sites), combined.Schema.Line())
+	return c.save(combined, summary, combined.Schema.LabelDoubt())
+}
+
+// readSchemas reads the sites' schemas. The error has a line for each file that cannot be used.
+func (c *DataCmd) readSchemas() (sites []*dataset.SiteSchema, err error) {
+	var errs []error
+	files := c.files()
+	for i, path := range files {
+		if path == "-" {
+			path = os.Stdin.Name()
+		}
+		site, err := dataset.ReadSiteSchema(path)
+		switch {
+		case errors.Is(err, dataset.ErrSchema):
+			err = fmt.Errorf("%w; several files must be schemas, which each site writes with tributary data FILE -o SITE.json", err)
+		case slices.ContainsFunc(files[:i], func(earlier string) bool { return sameFile(earlier, path) }):
+			err = fmt.Errorf("%s is named twice, and its rows would count twice: name each site once", path)
+		}
+		sites, errs = append(sites, site), append(errs, err)
+	}
+	return sites, errors.Join(errs...)
+}
+
+// tableFlags returns the given flags that say how a table is read.
+func (c *DataCmd) tableFlags() (given []string) {
+	for flag, set := range map[string]bool{
+		"--format": c.Format != "", "--label": c.Label != "", "--separator": c.Separator != "", "--decimal": c.Decimal != "",
+		"--missing": c.Missing != "", "--ignore": len(c.Ignore) > 0, "--words": len(c.Words) > 0, "--sheet": c.Sheet != "",
+		"--zero-based": c.ZeroBased != "", "--regression": c.Regression, "--reading": c.Reading != 0, "--split": c.Split != "",
+	} {
+		if set {
+			given = append(given, flag)
+		}
+	}
+	slices.Sort(given)
+	return given
+}
