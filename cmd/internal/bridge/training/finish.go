@@ -33,15 +33,17 @@ func (l *loop) finish(ctx context.Context, q *finishRequest) (*work, error) {
 			return nil, cmp.Or(err, waitErr)
 		}
 	}
-	return l.finishWhileLeaving(ctx)
+	return l.finishWhileLeaving(ctx, q.Step)
 }
 
 // finishWhileLeaving answers a script that asks to finish while its launcher leaves. Scripts do so when they handle
-// SIGTERM, and that is no early stopping. So the script only leaves, unless the job ends anyway.
-func (l *loop) finishWhileLeaving(ctx context.Context) (*work, error) {
+// SIGTERM, and that is no early stopping. So the script only leaves, unless the job ends at its step anyway. If the job
+// stops at a later step, the script must not pass its ranks until then: a trainer that resumes there would have lost its
+// decision to stop.
+func (l *loop) finishWhileLeaving(ctx context.Context, step uint64) (*work, error) {
 	ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer cancel()
-	if at, err := l.steps.AwaitEnd(ctx); err == nil {
+	if at, err := l.steps.AwaitEnd(ctx); err == nil && at <= step {
 		return &work{Step: at}, nil
 	}
 	return nil, attach.ErrLeaving.Errorf("job %q is not finished: this process only leaves it, because its launcher is ending", l.record.Name)

@@ -32,3 +32,25 @@ func TestLeavingScriptCannotFinishTheJob(t *testing.T) {
 		}
 	})
 }
+
+// stopping is a stepper whose job ends after a number of updates.
+type stopping struct {
+	stepper
+	at uint64
+}
+
+func (s stopping) AwaitEnd(context.Context) (uint64, error) { return s.at, nil }
+
+func TestLeavingScriptMakesNoFurtherStep(t *testing.T) {
+	journal := newJournal(t)
+	if err := journal.Folder().SetLeaving(); err != nil {
+		t.Fatal(err)
+	}
+	for at, want := range map[uint64]error{3: nil, 4: attach.ErrLeaving} {
+		core := &Core{Options: Options{Journal: journal}}
+		l := &loop{member: &member{Core: core, record: &job.Record{Name: "j"}, steps: stopping{at: at}}}
+		if _, err := l.finish(t.Context(), &finishRequest{Step: 3}); !errors.Is(err, want) {
+			t.Errorf("the job stops at step %d: got %v, want %v", at, err, want)
+		}
+	}
+}
