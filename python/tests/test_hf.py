@@ -7,6 +7,8 @@ import os
 import pathlib
 import re
 import runpy
+import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -402,6 +404,73 @@ class HuggingFace(unittest.TestCase):
         self.assertEqual(distance(other.model, leader.model), 0)
         self.assertGreater(distance(elsewhere.model, leader.model), 0)
         self.assertIn("keeps the last weights", logs.output[-1])
+
+    def best_first(self, **changes):
+        """Returns a trainer for which the highest loss counts as the best, so that the best model is not the last."""
+        arguments = {"max_steps": 2, "save_steps": 1, "eval_strategy": "steps", "eval_steps": 1, "load_best_model_at_end": True,
+                     "metric_for_best_model": "loss", "greater_is_better": True, **changes}
+        return self.trainer(arguments, eval_dataset=llama.examples()[:4])
+
+    def test_a_rerun_without_the_best_checkpoint_is_refused(self):
+        first = self.best_first()
+        first.train()
+        shutil.rmtree(first.state.best_model_checkpoint)
+        for machine in socket.gethostname(), "another":
+            with self.subTest(machine), self.assertRaisesRegex(tributary.Invalid, "checkpoint-1 is gone, .* load_best_model_at_end=False"):
+                with mock.patch("tributary._launch.machines.name", return_value=machine):
+                    self.best_first().train()
+        self.assertEqual(self.best_first(load_best_model_at_end=False).train().global_step, 2)
+
+    def test_a_process_warns_and_returns_if_no_successor_comes(self):
+        from tributary.hf._best import BestCheckpoint
+
+        self.best_first().train()
+        lost = BestCheckpoint(str(self.dir / "job"), self.job, 2)
+        lost.hold(keeps_result=False)
+        lost.release()
+        with mock.patch("tributary.hf._trainer.claim_folder", return_value=False), mock.patch("tributary._frameworks.outcome.PATIENCE", 0):
+            with self.assertLogs("tributary") as logs:
+                self.best_first().train()
+        self.assertIn("no successor has come", logs.output[-1])
+        self.assertNotIn("output_dir", "".join(logs.output))
+
+    def test_callbacks_that_steer_the_training(self):
+        class Steers(transformers.TrainerCallback):
+            def on_evaluate(self, args, state, control, model, **_):
+                model.penalty = state.global_step
+
+        class Looks(transformers.TrainerCallback):
+            def on_evaluate(self, args, state, control, model, **_):
+                self.seen = model.train()
+
+        def warnings(*callbacks):
+            arguments = {"max_steps": 3, "eval_strategy": "steps", "eval_steps": 1, "save_strategy": "no"}
+            with self.assertLogs("tributary") as logs, contextlib.suppress(MemoryError):
+                self.trainer(arguments, eval_dataset=llama.examples()[:4], callbacks=list(callbacks)).train()
+            return "".join(logs.output)
+
+        named = re.findall(r"(\w+)\.on_evaluate changes (\S+), .* in_every_process", warnings(Steers(), Looks(), *self.crash_at(2)))
+        self.assertEqual(named, [("Steers", "model.penalty")])
+        Steers.in_every_process = True
+        advised = warnings(Steers())
+        self.assertNotIn("on_evaluate changes", advised)
+        self.assertIn("continues at step 2 without the state of Steers", advised)
+
+    def test_overrides_that_do_not_run(self):
+        from tributary.hf._subclasses import warn_of_skipped_methods
+
+        def overriding(base, *names, **methods):
+            methods.update({name: lambda *_: None for name in names})
+            trainer = object.__new__(adopt(type("Own", (base,), methods)))
+            trainer.job = self.job
+            with mock.patch("tributary._base.once.log") as log:
+                warn_of_skipped_methods(trainer)
+            return [call.args[3] for call in log.warning.call_args_list]
+
+        running = "training_step", "compute_loss", "get_batch_samples", "create_optimizer", "_get_train_sampler", "_save_checkpoint", "log"
+        self.assertEqual(overriding(transformers.Seq2SeqTrainer, *running), [])
+        self.assertEqual(overriding(transformers.Trainer, "set_initial_training_values"), ["set_initial_training_values"])
+        self.assertEqual(overriding(transformers.Trainer, "set_initial_training_values", log=lambda t: t.set_initial_training_values()), [])
 
     def test_the_checkpoint_of_another_run_is_not_the_best(self):
         from tributary.hf._state import KeptState

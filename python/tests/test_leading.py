@@ -49,7 +49,7 @@ class Leading(unittest.TestCase):
         self.assertEqual(self.file.read(), (False, {}))
         with other_process(self.lead):
             self.assertEqual(self.file.read(), (True, {"step": 7}))
-        self.assertEqual(self.file.read(wait=True), (False, {"step": 7}))
+        self.assertEqual(self.file.read(), (False, {"step": 7}))
 
     def test_a_forked_loader_does_not_keep_the_lead(self):
         self.lead()

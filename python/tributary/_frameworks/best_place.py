@@ -23,6 +23,11 @@ class BestPlace(NamedTuple):
 
     def warn_of_absence(self, job: str, outcome: str) -> None:
         """Says that this machine lacks the checkpoint, and what the script gets instead."""
+        if self.machine == machines.name() and os.path.isdir(os.path.dirname(self.path)):
+            log.warning(
+                "job %r: the best checkpoint, %s of step %d, is gone, so %s", job, self.path, self.step, outcome
+            )
+            return
         log.warning(
             "job %r: the best checkpoint, of step %d, was saved on %s as %s and is absent here, so %s: "
             "copy it from there, or give all machines a shared output folder",

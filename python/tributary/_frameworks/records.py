@@ -64,8 +64,9 @@ class Records:
 
 def _append(path: str, records: Iterable[Any]) -> None:
     with open(path, "a", encoding="utf-8") as file:
-        file.write("".join(json.dumps(record, default=_plain, skipkeys=True) + "\n" for record in records))
+        file.write("".join(json.dumps(record, default=plain, skipkeys=True) + "\n" for record in records))
 
 
-def _plain(x: Any) -> object:
+def plain(x: Any) -> object:
+    """Returns a form in JSON for a value that has none."""
     return x.tolist() if hasattr(x, "tolist") else str(x)

@@ -5,19 +5,19 @@ The leader's lock ends with its process. A mark in a file therefore says that th
 
 import atexit
 import contextlib
-import logging
 import os
 import sys
 import tempfile
 import zlib
 
 from .._base import launchers
+from .._base.once import WarnOnce
 from .._base.run_folder import tell_launcher
 from . import machines
 from .job_queries import describe
 from .leading import keep_lead, leads_late, unsaved_job
 
-log = logging.getLogger("tributary")
+_warn = WarnOnce()
 
 
 def _process() -> str:
@@ -93,7 +93,7 @@ def has_had_leader(job: str, connection: dict) -> bool:
     except OSError:
         led = _led_on_other_machine(job, connection)
     if led:
-        log.warning("job %r: another process of this launch has led to the end, so this one does not lead", job)
+        _warn.about(job, "job %r: another process of this launch has led to the end, so this one does not lead", job)
     return led
 
 

@@ -52,11 +52,17 @@ class LeadFile:
             self._cleanup = weakref.finalize(self, _close, self._fd, self._path, self._temporary, os.getpid())
         return self._fd
 
-    def hold(self) -> None:
-        """Announces that this process leads. The lock is shared, since two processes may lead while rank 0 moves."""
+    def hold(self) -> bool:
+        """Announces that this process leads. The lock is shared, since two processes may lead while rank 0 moves.
+
+        Returns False if the attempt to lock the file has failed.
+        """
         if not self.is_open:
-            with contextlib.suppress(OSError):  # In a folder that cannot be written there is nothing to wait for.
+            try:
                 fcntl.lockf(self._open(), fcntl.LOCK_SH)
+            except OSError:  # In a folder that cannot be written there is nothing to wait for.
+                return False
+        return True
 
     def claim(self, key: int = 0) -> bool:
         """Takes the lead unless another process has it, and reports whether it did. Each key has its own leader."""
@@ -69,11 +75,6 @@ class LeadFile:
         """Replaces the notice, if this process has taken the file."""
         if self._fd is not None:
             os.pwrite(self._fd, json.dumps(content).encode() + b"\n", 0)
-
-    def clear(self) -> None:
-        """Removes the notice, if this process has taken the file."""
-        if self._fd is not None:
-            os.ftruncate(self._fd, 0)
 
     def release(self) -> None:
         """Gives up the lock, and leaves the file to the next leader."""
@@ -88,19 +89,19 @@ class LeadFile:
             self._cleanup()
             self._fd = None
 
-    def read(self, wait: bool = False) -> Notice:
-        """Returns the present notice. With `wait`, it first waits until no process leads."""
+    def read(self) -> Notice:
+        """Returns the present notice."""
         held = False
         with contextlib.suppress(OSError, ValueError), open(self._path, "r+b") as file:
-            held = not _lock_alone(file.fileno(), wait=wait)
+            held = not _lock_alone(file.fileno())
             return Notice(held, json.loads(file.readline()))
         return Notice(held, {})
 
 
-def _lock_alone(fd: int, start: int = 0, wait: bool = False) -> bool:
+def _lock_alone(fd: int, start: int = 0) -> bool:
     """Locks one byte of a file exclusively. Returns False only if another process has a lock on it."""
     try:
-        fcntl.lockf(fd, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
+        fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
     except OSError as e:
         return e.errno not in (errno.EACCES, errno.EAGAIN)
     return True

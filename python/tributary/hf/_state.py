@@ -13,8 +13,10 @@ from transformers.trainer_callback import ExportableState
 from .._frameworks.best_place import BestPlace
 from .._frameworks.job_state import SmallStates
 from .._frameworks.records import Records
+from .._launch import machines
 from .._launch.leading import hidden_file
 from .._loop.objects import from_text
+from ..errors import Invalid
 from ._totals import Totals
 
 log = logging.getLogger("tributary")
@@ -132,8 +134,12 @@ class KeptState:
             self._best = BestPlace.here(state.global_step, state.best_model_checkpoint)
             self._wrote_best = True
 
-    def find_best(self) -> None:
-        """Makes `best_model_checkpoint` a folder of this machine, or warns and makes it None."""
+    def find_best(self, is_rerun: bool = False, earlier: Optional[dict] = None) -> None:
+        """Makes `best_model_checkpoint` a folder of this machine, or warns and makes it None.
+
+        A rerun of a finished job is refused instead, if an earlier start may have saved the best weights in the same
+        output folder. `earlier` is the result that such a start has published.
+        """
         trainer = self._trainer
         named = trainer.state.best_model_checkpoint
         if named is None or self._wrote_best:
@@ -142,5 +148,14 @@ class KeptState:
         folders = named, best.path, os.path.join(trainer.args.output_dir or "", os.path.basename(named))
         found = next((f for f in folders if _has_best(f, trainer.state)), None)
         trainer.state.best_model_checkpoint = found
-        if found is None:
-            best.warn_of_absence(trainer.job, "the model keeps the last weights")
+        if found is not None:
+            return
+        folder = os.path.abspath(trainer.args.output_dir or ".")
+        was_here = (best.machine, os.path.dirname(best.path)) == (machines.name(), folder)
+        if is_rerun and trainer.args.load_best_model_at_end and (earlier["name"] if earlier else was_here):
+            raise Invalid(
+                f"job {trainer.job!r} has finished, and its best checkpoint {named} is gone, so this start could only "
+                "replace the saved model by the last weights: use the saved model, or put that folder back, or set "
+                "load_best_model_at_end=False to continue with the last weights"
+            )
+        best.warn_of_absence(trainer.job, "the model keeps the last weights")

@@ -2,17 +2,20 @@
 
 import contextlib
 import copy
+import functools
 import logging
-from typing import Any, ContextManager, Optional
+from typing import Any, Callable, ContextManager, Iterator, Optional
 
 import torch
 from transformers.trainer_callback import TrainerControl
 
+from .._base.once import WarnOnce
 from .._evaluation.effects import replacing
 from .._frameworks.job_state import JobState, before_first_batch
 from .._wrap.schedulers import SchedulerReplay
 from ._forms import Form
 from ._state import KeptState
+from ._steering import SteeringWatch, in_every_process
 from ._totals import WINDOW, Totals
 
 log = logging.getLogger("tributary")
@@ -33,8 +36,13 @@ class StepEnds:
         self._schedule = SchedulerReplay([trainer.lr_scheduler], lambda: groups, trainer._first_step)
         self._initial = self.kept.save()
         self._initial_logs = list(state.log_history)
-        self._asked: Optional[TrainerControl] = None  # by the callbacks at the trainer's present step
+        self._asked: dict[str, TrainerControl] = {}  # by the callbacks, in each event that has ended the present step
         self._rate: Optional[float] = None  # of that step
+        self._epoch: Optional[int] = None  # the one that has begun for the callbacks, and has not ended
+        self._rewound: list = []  # the callbacks whose loaded state is from before that beginning
+        self._steering = SteeringWatch(trainer)
+        self._warn = WarnOnce()
+        self._has_begun = False  # whether the evaluation before the first step is over
         self._has_trained = False
         self._stopping = False
 
@@ -50,6 +58,18 @@ class StepEnds:
             self._initial_logs = list(self._trainer.state.log_history)
             if not self.catch_up():
                 self._evaluate_on_start()
+
+    def begin_epoch(self) -> None:
+        """Is called before each step, and tells the callbacks if it is their first one of an epoch."""
+        trainer = self._trainer
+        epoch = trainer.state.global_step // trainer._epoch_steps
+        if epoch != self._epoch:
+            self._event("on_epoch_begin")
+        elif self._rewound:
+            with replacing(trainer.callback_handler, callbacks=self._rewound):
+                self._event("on_epoch_begin")
+        self._epoch = epoch
+        self._rewound = []
 
     def before_backward(self) -> None:
         """Gives the state to the push of rank 0, which may begin during the backward pass."""
@@ -67,14 +87,19 @@ class StepEnds:
             self._go_back(step)
         if step <= before:
             return
-        for passed in range(before + 1, step + 1):  # more than one if the job went on without this process
-            self.totals.note_own(passed, loss)
-            if passed == step and self._job is not None and trainer._leads and trainer._counts_tokens():
-                self._read_ranks(self._job)  # A callback may end the training after some number of tokens.
-            self._announce(passed, last=passed == step and self._form is not None and self._form.ended)
-        self._asked = copy.copy(trainer.control)
         self._rate = rate
-        self._obey()
+        for passed in range(before + 1, step):  # The job has gone on without this process.
+            self.totals.note_own(passed, loss)
+            trainer._set_step(passed)
+            self._event("on_step_end")
+            if passed % trainer._epoch_steps == 0:
+                self._event("on_epoch_end")
+                self.begin_epoch()
+        self.totals.note_own(step, loss)
+        if self._job is not None and trainer._leads and trainer._counts_tokens():
+            self._read_ranks(self._job)  # A callback may end the training after some number of tokens.
+        for event in self._end_events(step, last=self._form is not None and self._form.ended):
+            self._end_with(event)
         self._stop_if_asked()
 
     def _go_back(self, step: int) -> None:
@@ -84,27 +109,70 @@ class StepEnds:
         trainer._joined_at = min(step, trainer._joined_at)
         self.totals.step = step
         self.totals.unlogged = 0.0
-        self._asked = None
+        self._asked = {}
 
     def _event(self, name: str) -> None:
         trainer = self._trainer
         trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
+        if name == "on_epoch_end":
+            self._epoch = None
 
-    def _announce(self, step: int, last: bool) -> None:
-        self._trainer._set_step(step)
-        self._event("on_step_end")
-        if last or step % self._trainer._epoch_steps == 0:
-            self._event("on_epoch_end")
-            if not last:
-                self._event("on_epoch_begin")
+    def _end_events(self, step: int, last: bool) -> Iterator[str]:
+        """Yields the events that end a step. The caller obeys the callbacks after each, as transformers does."""
+        trainer = self._trainer
+        trainer._set_step(step)
+        self._asked = {}
+        yield "on_step_end"
+        stops = trainer.control.should_training_stop and not self._stopping
+        if last or stops or step % trainer._epoch_steps == 0:
+            yield "on_epoch_end"
+        elif trainer.control.should_epoch_stop:
+            self._warn.in_launch(
+                f"should_epoch_stop {trainer.job}",
+                "job %r: should_epoch_stop has no effect, because the job's step determines the epoch: "
+                "set should_training_stop to end the training, or shorten the data set",
+                trainer.job,
+            )
+
+    def _end_with(self, event: str) -> None:
+        self._event(event)
+        self._asked[event] = copy.copy(self._trainer.control)
+        self._obey()
 
     def _obey(self) -> None:
         """Logs, evaluates and saves, as far as the callbacks have asked for it."""
         trainer = self._trainer
-        if not trainer._leads:
-            if trainer.control.should_evaluate:
-                trainer._evaluations.help_leader(trainer)
-            trainer.control.should_evaluate = trainer.control.should_save = False
+        if trainer._leads:
+            with self._watching():
+                self._log_evaluate_and_save()
+            return
+        evaluates = trainer.control.should_evaluate
+        handler = trainer.callback_handler
+        trainer.control.should_evaluate = trainer.control.should_save = False
+        # With DiLoCo, each process has only its own figures.
+        on_log = handler.on_log if self._job is None else functools.partial(_without_requests, handler.on_log)
+        with replacing(handler, on_log=on_log):
+            self._log_evaluate_and_save()
+        if evaluates:
+            self._evaluate_for_leader()
+
+    def _watching(self) -> ContextManager[None]:
+        has_peers = self._form is not None and self._trainer._job_ranks > 1
+        return self._steering.watching() if has_peers else contextlib.nullcontext()
+
+    def _evaluate_for_leader(self) -> None:
+        """Computes a share of the batches, or makes the whole call if some callbacks need its result."""
+        trainer = self._trainer
+        callbacks = in_every_process(trainer.callback_handler.callbacks)
+        if not callbacks:
+            trainer._evaluations.help_leader(trainer)
+            return
+        with replacing(trainer.callback_handler, callbacks=callbacks):
+            trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
+        trainer.control.should_save = False
+
+    def _log_evaluate_and_save(self) -> None:
+        trainer = self._trainer
         grad_norm = self._add_up()
         if trainer.control.should_log:
             trainer._tr_loss.copy_(torch.tensor(float(self.totals.unlogged)))  # fill_ raises an error on overflow.
@@ -147,12 +215,15 @@ class StepEnds:
             self._stopping = True
             log.warning("job %r: a callback ends the training at step %d", trainer.job, step)
             self._form.stop()
-            self._asked = self._asked if self._step == step else None
+            self._asked = self._asked if self._step == step else {}
             trainer._set_step(self._step)
 
     def finish(self) -> None:
-        """Gives every process the totals of the whole job."""
+        """Ends an epoch within which another process has stopped the job, and reads the totals of the whole job."""
         leads = self._trainer._leads
+        if list(self._asked) == ["on_step_end"]:
+            self._trainer.control.should_training_stop = True
+            self._end_with("on_epoch_end")
         if self._job is not None and (not leads or self.totals.step < self._step):
             pushed = self._job.read_all()
             if not leads and pushed.state is not None:
@@ -170,9 +241,11 @@ class StepEnds:
         step = self._step
         saved = self._job.read()
         if step != trainer.state.global_step:
-            self._asked = None
+            self._asked = {}
         if saved is None and step > trainer._first_step:
             return False
+        if step < trainer.state.global_step and step % trainer._epoch_steps == 0:
+            self._epoch = None
         self._stopping = False
         trainer._joined_at = min(step, trainer._joined_at)
         if saved is None:
@@ -182,7 +255,7 @@ class StepEnds:
         return True
 
     def _start_over(self, step: int) -> None:
-        self.kept.load(self._initial)
+        self._rewound = self.kept.load(self._initial)
         self.kept.begin_history(step, list(self._initial_logs))
         if self._has_trained:
             self._trainer.control = TrainerControl()
@@ -192,39 +265,77 @@ class StepEnds:
     def _evaluate_on_start(self) -> None:
         trainer = self._trainer
         if trainer.args.eval_on_start and trainer._leads:
-            trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
+            with self._watching(), self._without(self._evaluated(self._rewound) if self._has_begun else []):
+                trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
         elif trainer.args.eval_on_start:
-            trainer._evaluations.help_leader(trainer)
+            self._evaluate_for_leader()
+        self._has_begun = True
+
+    def _evaluated(self, loaded: list) -> list:
+        """Returns the callbacks that have had an evaluation in this process, and have not gone back to before it."""
+        return [c for c in in_every_process(self._trainer.callback_handler.callbacks) if c not in loaded]
+
+    def _without(self, callbacks: list) -> ContextManager[None]:
+        handler = self._trainer.callback_handler
+        others = [c for c in handler.callbacks if c not in callbacks]
+        return replacing(handler, callbacks=others) if callbacks else contextlib.nullcontext()
 
     def _repeat(self, job: JobState, step: int, saved: dict) -> None:
         trainer = self._trainer
-        # Callbacks whose state is not loaded must not see the end of one step twice.
-        tells_all = trainer._leads and self._asked is None
-        if tells_all and trainer.state.global_step != step - 1:
+        handler = trainer.callback_handler
+        seen = self._asked
+        obeys = trainer._leads or bool(in_every_process(handler.callbacks))
+        if not seen and trainer.state.global_step != step - 1:
             trainer._set_step(step - 1)
-            self._event("on_step_begin")
+            self.begin_epoch()
+            if obeys:
+                self._event("on_step_begin")
+        loaded = self._load(job, step, saved)
+        epoch = self._epoch
+        trainer.control = TrainerControl()
+        with self._schedule.borrowed():
+            self._schedule.move(step - 1)
+            self._rate = float(trainer.optimizer.param_groups[0]["lr"])
+            self._schedule.move(step)
+            for event in self._end_events(step, last=step == trainer._last_step or step == saved["last"]):
+                # Callbacks whose state is not loaded must not see an event twice.
+                told = handler.callbacks if obeys and event not in seen else loaded
+                if event in seen:
+                    _add_requests(trainer.control, seen[event])
+                with replacing(handler, callbacks=told), replacing(trainer.state, max_steps=saved["last"]):
+                    with self._guard(event):
+                        self._event(event)
+                if obeys:
+                    self._asked[event] = copy.copy(trainer.control)
+                    with self._without(self._evaluated(loaded) if event in seen else []):
+                        self._obey_again()
+        if not obeys:
+            self._asked = seen
+        if "on_epoch_end" in seen:  # The next epoch may have begun already.
+            self._epoch = epoch
+            self._rewound = loaded
+        if saved["last"] < trainer._last_step:  # More steps continue a job that a callback has ended.
+            trainer.control.should_training_stop = False
+        self._stop_if_asked()
+
+    def _load(self, job: JobState, step: int, saved: dict) -> list:
+        """Goes back to before the end of a step, and returns the callbacks whose state the job has."""
+        trainer = self._trainer
         loaded = self.kept.load(saved)
         self.kept.load_history(step, saved["logs"])
         self._read_ranks(job)
         if not self._has_trained:
             trainer._initial_num_input_tokens_seen = trainer.state.num_input_tokens_seen
-        trainer.control = copy.copy(self._asked) or TrainerControl()
-        with self._schedule.borrowed():
-            self._schedule.move(step - 1)
-            self._rate = float(trainer.optimizer.param_groups[0]["lr"])
-            self._schedule.move(step)
-            handler = trainer.callback_handler
-            with replacing(handler, callbacks=handler.callbacks if tells_all else loaded):
-                with replacing(trainer.state, max_steps=saved["last"]), self._guard("on_step_end"):
-                    self._announce(step, last=step == trainer._last_step or step == saved["last"])
-            if step == saved["last"] < trainer._last_step:
-                self._event("on_epoch_begin")
-            if trainer._leads:
-                self._asked = copy.copy(trainer.control)
-                self._obey_again()
-        if saved["last"] < trainer._last_step:  # More steps continue a job that a callback has ended.
-            trainer.control.should_training_stop = False
-        self._stop_if_asked()
+        for callback in () if self._asked else self._evaluated(loaded):
+            self._warn.about(
+                type(callback).__name__,
+                "job %r: this process continues at step %d without the state of %s, so the ranks may train different "
+                "objectives: derive that class from ExportableState, and let the loss read its attributes",
+                trainer.job,
+                step,
+                type(callback).__name__,
+            )
+        return loaded
 
     def _obey_again(self) -> None:
         """Logs first, so that a failure there does not cost the evaluation and the save."""
@@ -243,3 +354,17 @@ class StepEnds:
         if self._has_trained:
             return contextlib.nullcontext()
         return before_first_batch(self._trainer.job, f"{what} of step {self._step}")
+
+
+def _without_requests(
+    on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
+) -> Any:
+    """Runs `on_log` in a process whose figures cover only its own ranks, and drops what the callbacks ask for."""
+    on_log(args, state, copy.copy(control), *more, **options)
+    control.should_log = False
+    return control
+
+
+def _add_requests(control: TrainerControl, asked: TrainerControl) -> None:
+    for name, value in vars(asked).items():
+        setattr(control, name, getattr(control, name) or value)

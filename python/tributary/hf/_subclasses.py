@@ -8,12 +8,18 @@ from typing import Any, Callable, Iterator, Optional
 import torch
 import transformers
 
+from .._base.guard import guarded
+from .._base.inspection import words_in
+from .._base.once import WarnOnce
 from ..errors import Invalid
 
 log = logging.getLogger("tributary")
 
+# The methods that scripts call, and those that this package calls from outside of its Trainer.
+ENTRIES = ("__init__", "train", "evaluate", "predict", "_maybe_log_save_evaluate")
 
-def _overrides(trainer: transformers.Trainer, name: str) -> list[Any]:
+
+def overrides(trainer: transformers.Trainer, name: str) -> list[Any]:
     """Returns the overrides of a method in the trainer's classes, without those of this package."""
     classes = (cls for cls in type(trainer).__mro__ if cls is not transformers.Trainer and name in vars(cls))
     return [
@@ -28,7 +34,7 @@ def has_own_order(trainer: transformers.Trainer) -> bool:
     methods = ("get_train_dataloader", "_get_train_sampler", "_get_dataloader")
     sampling = getattr(trainer.args, "train_sampling_strategy", "random")
     shuffles = sampling == "random" and not getattr(trainer.args, "group_by_length", False)
-    return not shuffles or any(_overrides(trainer, name) or name in vars(trainer) for name in methods)
+    return not shuffles or any(overrides(trainer, name) or name in vars(trainer) for name in methods)
 
 
 def generation_batches(args: transformers.TrainingArguments) -> int:
@@ -37,6 +43,35 @@ def generation_batches(args: transformers.TrainingArguments) -> int:
     It is 0 for other trainers.
     """
     return int((getattr(args, "steps_per_generation", None) or 0) * getattr(args, "num_iterations", 1))
+
+
+def _reached(classes: tuple[type, ...], names: set[str], without: object = None) -> set[str]:
+    """Returns the names that some methods use, directly or through others. The method `without` is not followed."""
+    found: set[str] = set()
+    while names := names - found:
+        found |= names
+        methods = [vars(cls)[name] for cls in classes for name in names & vars(cls).keys()]
+        functions = (inspect.unwrap(m) for m in methods if inspect.isfunction(m) and m is not without)
+        names = {name for f in functions if inspect.isfunction(f) for name in words_in(f.__code__)}
+    return found
+
+
+@guarded
+def warn_of_skipped_methods(trainer: Any) -> None:
+    """Names the overrides of methods that only the training loop of the installed transformers calls."""
+    base = transformers.Trainer
+    of_loop = _reached((base,), {"_inner_training_loop"})
+    running = _reached(type(trainer).__mro__, set(ENTRIES), without=base._inner_training_loop)
+    for name in sorted(of_loop - running):
+        if inspect.isfunction(vars(base).get(name)) and overrides(trainer, name):
+            WarnOnce().in_launch(
+                f"skipped {name} {trainer.job}",
+                "job %r: %s.%s does not run, because the job has its own training loop: "
+                "move its code into training_step or a callback",
+                trainer.job,
+                type(trainer).__name__,
+                name,
+            )
 
 
 def refuse_own_state(trainer: transformers.Trainer) -> None:
@@ -48,7 +83,7 @@ def refuse_own_state(trainer: transformers.Trainer) -> None:
         ("_inner_training_loop", {"super"}),
         ("_run_epoch", set()),
     ):
-        if any(not calls & set(own.__code__.co_names) for own in _overrides(trainer, method)):
+        if any(not calls & set(own.__code__.co_names) for own in overrides(trainer, method)):
             raise Invalid(
                 f"{name}.{method} has a training loop of its own, which would not train the job: "
                 "call tributary.wrap in that loop"
