@@ -5,12 +5,14 @@ import importlib.util
 import inspect
 import pathlib
 import re
+import types
 import unittest
 from unittest import mock
 
 import torch
 
 import tributary
+from tributary._base.once import WarnOnce
 from tributary._frameworks.contract import missing_names
 
 # The first tested version of torch that has them, the module, the class, and the names. The package reads most of them
@@ -102,9 +104,24 @@ class Lightning(unittest.TestCase):
             with renamed("_batches_that_stepped"), self.assertRaisesRegex(tributary.Invalid, text):
                 tributary.lightning.adopt(self.trainer(), "never-joined")
 
+    def test_names_of_single_features_get_a_warning(self):
+        from tributary._frameworks import csv_logs, first_process
+
+        logger = importlib.import_module("pytorch_lightning").loggers.CSVLogger("never-written")
+        del logger._version
+        with self.assertLogs("tributary") as logs, mock.patch("tributary._frameworks.contract._warn", WarnOnce()):
+            with renamed("_offset"):
+                tributary.lightning.adopt(self.trainer(), "never-joined")
+            self.assertFalse(csv_logs.is_csv(logger))
+            first_process._extend(first_process.METHODS[1], types.ModuleType("accelerate.state"))
+        self.assertEqual(re.findall(r"lacks (\S+),", "".join(logs.output)), ["Timer._offset", "CSVLogger._version", "PartialState.main_process_first"])
+
     def test_the_contract_is_complete(self):
         trainer = self.trainer()
-        files = [inspect.getfile(type(x)) for x in (trainer, trainer.strategy, trainer.fit_loop, trainer.fit_loop.epoch_loop)]
-        own = {"_batch", "_run"}  # The classes of the adapter have members of these names too.
+        pl = importlib.import_module("pytorch_lightning")
+        parts = (trainer, trainer.strategy, trainer.fit_loop, trainer.fit_loop.epoch_loop, trainer._logger_connector,
+                 trainer.fit_loop.epoch_loop._results, pl.callbacks.Timer(), trainer.checkpoint_callback)
+        files = [inspect.getfile(type(x)) for x in parts]
+        own = {"_batch", "_run", "_save_checkpoint"}  # The classes of the adapter have members of these names too.
         contracts = tributary.lightning._contract
-        self.assertEqual(unlisted(tributary.lightning, files, contracts.CONTRACT, contracts.EVALUATION) - own, set())
+        self.assertEqual(unlisted(tributary.lightning, files, contracts.CONTRACT, contracts.EVALUATION, contracts.KEPT_STATE) - own, set())

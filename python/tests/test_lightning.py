@@ -1,14 +1,17 @@
 """tributary.lightning beside Lightning's own training on the same batches, and tributary.lead with Accelerate and Fabric."""
 
+import argparse
 import contextlib
 import importlib.util
 import logging
 import os
+import random
 import re
 import unittest
 import warnings
 from unittest import mock
 
+import numpy as np
 import torch
 
 import tributary
@@ -83,6 +86,7 @@ class Lightning(Launch):
                 for trainer in resumed, again:
                     self.assertEqual((trainer.global_step, trainer.current_epoch), (20, 5))
                     self.assertEqual(os.path.basename(trainer.checkpoint_callback.best_model_path), "epoch=1-step=8.ckpt")
+                    self.assertEqual(trainer.callback_metrics, plain.callback_metrics)
                 self.assertEqual(plain.global_step, 20)
 
     def test_optimizer_that_the_servers_lack(self):
@@ -352,6 +356,71 @@ class Lightning(Launch):
             self.fit(module, second, self.dir / "two.ckpt", max_epochs=3, **limits)
             self.assert_close(module, twin)
             self.assertEqual(begun.validated + module.validated, twin.validated)
+
+    def test_a_new_leader_accepts_the_saved_configuration(self):
+        from pytorch_lightning.cli import SaveConfigCallback
+
+        def start(**options):
+            parser = mock.Mock(save=lambda config, path, **_: open(path, "w").close())
+            with logged(), contextlib.suppress(MemoryError):
+                module = lit.Module(**options)
+                module.test_step = lambda x: None
+                trainer = self.fit(module, "configured", max_epochs=1, logger=False, callbacks=[SaveConfigCallback(parser, {})])
+                trainer.test(module, module.val_dataloader(), verbose=False)
+                return trainer.global_step
+
+        start(at=crash_at(1))
+        start(at=crash_at(2))
+        with mock.patch("tributary.lightning._world.leads_late", lambda *_: False):
+            self.assertEqual(start(), 4)
+
+    def test_warnings_of_the_data(self):
+        class Writer(lit.pl.callbacks.BasePredictionWriter):
+            def write_on_batch_end(self, *_):
+                pass
+
+        def named(job, is_first, **changes):
+            module = lit.Module()
+            module.train_dataloader = module.val_dataloader
+            module.predict_step = lambda x: x
+            trainer = tributary.lightning.adopt(lit.trainer(self.dir, max_epochs=1, callbacks=[Writer()], **changes), job, ranks=2)
+            with logged() as lines:
+                with mock.patch("tributary._base.launchers.is_first", return_value=is_first):
+                    trainer.predict(module, module.val_dataloader())
+                trainer.fit(module)
+            return re.findall(r"Writer gets all predictions|not shuffled", "".join(lines))
+
+        self.assertEqual(named("ordered", False), ["Writer gets all predictions", "not shuffled"])
+        self.assertEqual(named("advised", True, use_distributed_sampler=False), [])
+
+    def test_prepare_data_is_skipped_only_if_it_leaves_the_process_unchanged(self):
+        from tributary.lightning._prepare import prepare_data
+
+        count = 0
+
+        class Data(lit.pl.LightningDataModule):
+            def __init__(self, change):
+                super().__init__()
+                self.change = change
+                self.parser = argparse.ArgumentParser()  # an object of a library
+
+            def prepare_data(self):
+                self.change(self)
+
+        def assigns(_):
+            nonlocal count
+            count += 1
+
+        changes = {"file": lambda _: (self.dir / "data").touch(), "attribute": lambda data: setattr(data, "size", 1), "variable": assigns,
+                   "member": lambda data: setattr(data.parser, "prog", "other"), "torch": lambda _: torch.rand(1),
+                   "numpy": lambda _: np.random.rand(), "random": lambda _: random.random(), "environment": lambda _: os.environ.update(DATA="1")}
+        trainer = lit.trainer(self.dir)
+        trainer.strategy.connect(lit.Module())
+        for name, change in changes.items():
+            trainer.datamodule = Data(change)
+            with self.subTest(name), mock.patch("tributary._launch.turns.FinishedBlock.mark") as mark:
+                prepare_data(trainer, trainer.datamodule.prepare_data)
+                self.assertEqual(mark.called, name == "file")
 
     def test_refusals(self):
         manual, several = lit.Module(), lit.Module()

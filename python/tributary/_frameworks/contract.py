@@ -6,7 +6,10 @@ import re
 import sys
 from typing import Iterable, Mapping, NamedTuple
 
+from .._base.once import WarnOnce
 from ..errors import Invalid
+
+_warn = WarnOnce()
 
 
 class Contract(NamedTuple):
@@ -23,15 +26,34 @@ class Contract(NamedTuple):
 
     def check(self, package: str, owners: Mapping[str, object]) -> None:
         """Raises `Invalid` if a name is missing. `owners` has the installed class or module for each label."""
-        missing = [
-            f"{label}.{name}" for label, names in self.names.items() for name in missing_names(owners[label], names)
-        ]
-        if missing:
+        if missing := self._missing(owners):
             installed = getattr(sys.modules[package], "__version__", "of an unknown version")
             raise Invalid(
                 f"{package} {installed} lacks {', '.join(missing)}, which {self.adapter} needs: "
                 f"install a tested version of {package}, from {self.oldest} to {self.newest}"
             )
+
+    def warn(self, package: str, owners: Mapping[str, object]) -> None:
+        """As `check`, for a feature without which the training can go on."""
+        if missing := self._missing(owners):
+            warn_of_missing(package, missing, self.adapter)
+
+    def _missing(self, owners: Mapping[str, object]) -> list[str]:
+        return [
+            f"{label}.{name}" for label, names in self.names.items() for name in missing_names(owners[label], names)
+        ]
+
+
+def warn_of_missing(package: str, missing: list[str], feature: str) -> None:
+    """Says once that a feature does not work with the installed version of a package."""
+    _warn.about(
+        f"{package} {missing}",
+        "%s %s lacks %s, which Tributary needs for %s: install a version that docs/reference/frameworks.md names",
+        package,
+        getattr(sys.modules.get(package), "__version__", "of an unknown version"),
+        ", ".join(missing),
+        feature,
+    )
 
 
 def missing_names(owner: object, names: Iterable[str]) -> list[str]:

@@ -1,8 +1,15 @@
 """Keeps a new leader from deleting the metrics.csv of the last one, as a CSVLogger of Lightning does when it opens."""
 
+import functools
 import os
 import sys
-from typing import Any, Iterable
+from typing import Any, Iterable, Optional
+
+from .._base.script_files import is_library
+from .contract import missing_names, warn_of_missing
+
+LOGGER = ("_fs", "_version", "_experiment")
+WRITER = ("_check_log_dir_exists", "metrics_file_path", "metrics_keys")
 
 
 def begin_new_versions(loggers: Iterable[Any]) -> None:
@@ -13,15 +20,30 @@ def begin_new_versions(loggers: Iterable[Any]) -> None:
 
 
 def is_csv(logger: Any) -> bool:
-    """Reports whether a logger is a CSVLogger with the known attributes."""
-    is_named = any(cls.__name__ == "CSVLogger" for cls in type(logger).__mro__)
-    return is_named and {"_fs", "_version", "_experiment"} <= vars(logger).keys()
+    """Reports whether a logger is a CSVLogger with the known attributes. It warns of one without them."""
+    module = _module_of(logger)
+    if module is None:
+        return False
+    missing = [f"CSVLogger.{name}" for name in LOGGER if name not in vars(logger)]
+    missing += [f"_ExperimentWriter.{name}" for name in _missing_in_writer(getattr(module, "_ExperimentWriter", None))]
+    if missing and is_library(module.__name__):
+        warn_of_missing(module.__name__.partition(".")[0], missing, "keeping an earlier leader's metrics.csv")
+    return not missing
+
+
+@functools.lru_cache(maxsize=None)
+def _missing_in_writer(writer: Optional[type]) -> list[str]:
+    return missing_names(writer, WRITER)
+
+
+def _module_of(logger: Any) -> Any:
+    modules = (sys.modules[cls.__module__] for cls in reversed(type(logger).__mro__) if cls.__name__ == "CSVLogger")
+    return next(modules, None)
 
 
 def open_without_deleting(logger: Any) -> Any:
     """Gives a leader's CSVLogger a writer for its present version, and returns that writer."""
-    modules = (sys.modules[cls.__module__] for cls in reversed(type(logger).__mro__) if cls.__name__ == "CSVLogger")
-    writer = next(modules)._ExperimentWriter
+    writer = _module_of(logger)._ExperimentWriter
     if logger._experiment is not None and logger._experiment.log_dir != logger.log_dir:
         logger._experiment = None
     check = writer._check_log_dir_exists

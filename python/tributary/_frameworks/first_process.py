@@ -9,6 +9,7 @@ from typing import Any, Iterator, NamedTuple
 
 from .._base.imports import after_import
 from .._launch.turns import first_alone
+from .contract import warn_of_missing
 
 
 class Method(NamedTuple):
@@ -41,6 +42,7 @@ def _extend(method: Method, module: types.ModuleType) -> None:
     owner = getattr(module, method.owner, None)
     own = getattr(owner, method.name, None)
     if own is None:
+        _warn_of_missing(method, method.name)
         return
 
     @contextlib.contextmanager
@@ -48,6 +50,8 @@ def _extend(method: Method, module: types.ModuleType) -> None:
     def goes_first(self: Any, *args: Any, **kwargs: Any) -> Iterator[None]:
         # The framework's barriers stay outside of the lock. After `lead`, those of Accelerate let the leader go first.
         with own(self, *args, **kwargs), contextlib.ExitStack() as stack:
+            if not hasattr(self, method.processes):
+                _warn_of_missing(method, method.processes)
             if getattr(self, method.processes, 1) == 1 and not _in_process_group():
                 call = inspect.signature(own).bind(self, *args, **kwargs)
                 what = f"{call.arguments.get('desc', 'its work')} in {method.name}()"
@@ -56,6 +60,12 @@ def _extend(method: Method, module: types.ModuleType) -> None:
             yield
 
     setattr(owner, method.name, goes_first)
+
+
+def _warn_of_missing(method: Method, name: str) -> None:
+    warn_of_missing(
+        method.module.partition(".")[0], [f"{method.owner}.{name}"], "letting one process prepare data first"
+    )
 
 
 def _in_process_group() -> bool:

@@ -40,7 +40,14 @@ class LockFile:
 
     def is_marked(self, name: object) -> bool:
         """Reports whether another process has set a mark."""
-        if not self.try_lock(name, shared=True):
+        return self._is_locked(name, shared=True)
+
+    def is_held(self, name: object) -> bool:
+        """Reports whether another process has a lock, even a shared one."""
+        return self._is_locked(name, shared=False)
+
+    def _is_locked(self, name: object, shared: bool) -> bool:
+        if not self.try_lock(name, shared):
             return True
         self.unlock(name)
         return False

@@ -52,7 +52,7 @@ def first_alone(what: str, local: bool) -> Iterator[None]:
             yield
             return
         gate = (_start_folder if local else "", os.environ.get("TRIBUTARY_JOB"), depth)
-        block = (gate, _identify_block())
+        block = (gate, _identify_block(getattr(_due(), "step", None)))
         is_first = _enter(file, gate, block, what)
         stack.callback(file.unlock, gate)
         pid = os.getpid()
@@ -74,6 +74,27 @@ def one_at_a_time(what: str) -> Iterator[None]:
         yield
 
 
+class FinishedBlock:
+    """Tells the processes of one command and working directory that one of them has run a block for all.
+
+    They know that as long as one of those that have set the mark lives. With `local`, each machine has its own mark.
+    """
+
+    def __init__(self, inputs: list[str], local: bool) -> None:
+        """Only processes with the same `inputs` share a mark."""
+        self._file = _lasting_file(local, os.getpid())
+        self._name = (os.getcwd(), os.environ.get("TRIBUTARY_JOB"), inputs, _identify_block(None))
+
+    def is_marked(self) -> bool:
+        """Reports whether another process has set the mark. The caller must be `one_at_a_time`."""
+        return self._file is not None and self._file.is_held(self._name)
+
+    def mark(self) -> None:
+        """Sets the mark."""
+        if self._file is not None:
+            self._file.try_lock(self._name, shared=True)
+
+
 def _enter(file: LockFile, gate: tuple, block: tuple, what: str) -> bool:
     """Takes the gate's lock, and reports whether this process is alone, since no other has finished the block."""
     waiting = _Waiting(what)
@@ -86,10 +107,10 @@ def _enter(file: LockFile, gate: tuple, block: tuple, what: str) -> bool:
         waiting.pause()
 
 
-def _identify_block() -> tuple:
+def _identify_block(step: Optional[int]) -> tuple:
     """Returns a value that is equal in processes that have come to the same point of the same command."""
     lines = [(frame.f_code.co_name, line) for frame, line in traceback.walk_stack(sys._getframe())]
-    place = (*sys.argv, *lines, getattr(_due(), "step", None))
+    place = (*sys.argv, *lines, step)
     _visits[place] += 1
     return place, _visits[place]
 

@@ -25,7 +25,7 @@ class Outputs:
     """Records the path and the step of each file that the job's leaders create. No other file is replaced.
 
     Attributes:
-        muted: Whether the loggers drop what they get, because it belongs to another rank than 0 or is a repetition.
+        muted: Whether the hooks belong to another rank than 0 or are a repetition, so that the loggers drop their rows.
     """
 
     def __init__(self, trainer: Any, records: Records) -> None:
@@ -119,6 +119,8 @@ class Outputs:
 
     def _save_checkpoint(self, own: Callable, filepath: Any, *args: Any, **kwargs: Any) -> None:
         if self._trainer.is_global_zero and isinstance(filepath, (str, os.PathLike)):
+            if self.muted and self._trainer.global_step in self._steps_of(str(filepath)):
+                return  # The file has this step already. In a repetition, the model has the next step's weights.
             self._saved_at[str(filepath)] = self._trainer.global_step
             self._note(str(filepath))
         own(filepath, *args, **kwargs)

@@ -88,8 +88,11 @@ class SharedState:
         self._noted = (-1, False)
         self.changed = False
 
-    def note(self, step: int, leads: bool, epoch_ends: bool = False) -> None:
-        """Writes the state if this process leads, and it has `changed` or an epoch ends."""
+    def note(self, step: int, leads: bool, epoch_ends: bool = False, within_step: bool = False) -> None:
+        """Writes the state if this process leads, and it has `changed` or an epoch ends.
+
+        `within_step` says that the training stops after some of the batches that the next step would accumulate.
+        """
         if not self.changed and not epoch_ends:
             return
         self.changed = False
@@ -103,7 +106,34 @@ class SharedState:
                 "plateaus": [s.state_dict() for s in self._schedules.plateaus],
                 "rates": self._schedules.rates,
             }
+            if epoch_ends:
+                state["end"] = self._end(within_step)
             self._write({**state, "earlier": self._history(step)})
+
+    def _end(self, within_step: bool) -> dict:
+        trainer = self._trainer
+        return {
+            "metrics": dict(trainer._logger_connector._callback_metrics),
+            "logged": dict(trainer._logger_connector._logged_metrics),
+            "epoch": trainer.current_epoch,
+            "stops": bool(trainer.should_stop),
+            "within_step": within_step,
+        }
+
+    def end_at(self, step: int) -> dict:
+        """Returns the figures of the leader that has ended an epoch at a step. The file of 0.9.0 has none."""
+        state = self._read(step)
+        return state.get("end", {}) if state is not None and state["step"] == step else {}
+
+    def restore_end(self, step: int) -> None:
+        """Gives the trainer the metrics and the epoch with which the leader has ended the training."""
+        trainer = self._trainer
+        if end := self.end_at(step):
+            trainer._logger_connector._callback_metrics = end["metrics"]
+            trainer._logger_connector._logged_metrics = end["logged"]
+            trainer.should_stop = end["stops"]
+            for tracker in trainer.fit_loop.epoch_progress.total, trainer.fit_loop.epoch_progress.current:
+                tracker.ready = tracker.started = tracker.processed = tracker.completed = end["epoch"]
 
     def _history(self, step: int) -> list[tuple[int, bytes]]:
         """Returns the file's states before a step, the newest first, as far as they are small."""

@@ -70,6 +70,7 @@ class Succession:
             self._load_from_file(step, epoch_steps)
         elif self._has_pushed:
             self._kept.load(self._initial, step)
+            self._trainer._logger_connector.reset_results()  # They have another rank's numbers, or those of lost steps.
         if leads:
             self._take_outputs(self._initial if step == self._first else saved, step)
 
@@ -77,6 +78,8 @@ class Succession:
         """Reports whether the job had finished, and its last checkpoint needs no repetition or would suffer by one."""
         is_finished = isinstance(self._opt, Finished)
         if is_finished and has_own_eval(self._trainer.optimizers):
+            return True
+        if self._opt._due.ended and self._shared.end_at(step).get("within_step"):  # The job lacks those batches.
             return True
         if repeats_last_save(self._opt.job) or not (is_finished or saved["steps"] < self._opt.steps):
             return False

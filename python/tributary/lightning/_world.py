@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import os
 import sys
 from typing import Any, Callable, Iterator
 
@@ -53,6 +54,40 @@ class SetupLead:
         self._between_hooks = False
         self._role.move(sys.maxsize, self.first)
         self._role.waits = False
+
+
+class BarLead:
+    """Shows the progress bar only while this process leads."""
+
+    def __init__(self, trainer: Any, is_first: bool) -> None:
+        self._trainer = trainer
+        self._is_hidden = not is_first  # Lightning has disabled the bar in the other processes.
+
+    def follow(self, leads: bool, is_training: bool) -> None:
+        """`is_training` says that the bar has had the hooks in which an enabled one creates its display."""
+        trainer = self._trainer
+        bar = trainer.progress_bar_callback
+        if bar is None:
+            return
+        if not leads and getattr(bar, "is_enabled", True):
+            bar.disable()
+            self._is_hidden = True
+        elif leads and self._is_hidden:
+            bar.enable()
+            self._is_hidden = False
+            if is_training:
+                bar.on_train_start(trainer, trainer.lightning_module)
+                bar.on_train_epoch_start(trainer, trainer.lightning_module)
+
+
+def note_saved_config(trainer: Any, is_first: bool, is_resumed: bool) -> None:
+    """Keeps LightningCLI's callback from refusing the configuration that an earlier leader of the job has saved."""
+    for callback in trainer.callbacks:
+        if any(cls.__name__ == "SaveConfigCallback" for cls in type(callback).__mro__):
+            if not is_first:  # Under DDP, rank 0 would broadcast this.
+                callback.already_saved = True
+            elif is_resumed and callback.save_to_log_dir and not callback.overwrite:
+                callback.already_saved |= os.path.isfile(os.path.join(trainer.log_dir, callback.config_filename))
 
 
 def warn_of_batch_norm(trainer: Any, job: str, ranks: int) -> None:
