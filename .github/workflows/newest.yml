@@ -26,6 +26,8 @@ jobs:
       - name: Install the newest releases
         run: |
           pip install --no-cache-dir --upgrade torch numpy transformers accelerate datasets pytorch-lightning \
-            pyarrow cloudpickle distributed mypy
+            pyarrow cloudpickle distributed rich mypy
           pip list
       - run: make test-python-current CURRENT_PYTHON=python
+      - name: Compare further seeds with DDP
+        run: TRIBUTARY_LONG=1 python python/tests/run.py --only-long test_conformance

@@ -1,0 +1,98 @@
+"""Draws configurations and failures from a seed. Each option has its own generator, so a new one changes no other."""
+
+import random
+from typing import NamedTuple
+
+COMMON = {
+    "data": ["ordered", "same"],
+    "batches": [4, 3, 5],
+    "accumulate": [1, 2, 3],
+    "epochs": [3, 2],
+    "max_steps": [-1, -1, 5, 8],
+    "clip": [0, 0.3],
+    "log_every": [1, 2, 3],
+    "patience": [0, 1, 2],
+    "bar": [False, True],
+    "ask_at": [2, 3, 4],
+}
+OPTIONS = {
+    "hf": {
+        **COMMON,
+        "log": ["steps", "epoch", "no"],
+        "eval": ["epoch", "steps", "no"],
+        "save": ["epoch", "steps", "no", "best"],
+        "every": [2, 3],
+        "limit": [None, 1, 2],
+        "best": [False, True],
+        "eval_on_start": [False, True],
+        "scheduler": ["linear", "cosine", "constant"],
+        "ask": [None, "should_training_stop", "should_save", "should_evaluate", "should_log", "should_epoch_stop"],
+        "ask_in": ["on_step_end", "on_epoch_end", "on_evaluate", "on_log"],
+        "watch_gradients": [False, True],
+        "subclass": [None, "penalty", "logging", "seq2seq", "clipping"],
+        "steer": [False, False, True],
+        "misled": [False, True],
+    },
+    "lightning": {
+        **COMMON,
+        "val_interval": [1.0, 0.5, 2],
+        "val_epochs": [1, 1, 2],
+        "limit_batches": [1.0, 1.0, 2],
+        "sanity": [0, 2],
+        "min_epochs": [None, None, 2],
+        "save": ["default", "best", "steps", "no"],
+        "top": [1, 2, -1],
+        "last": [False, True],
+        "scheduler": [None, "step", "epoch", "plateau"],
+        "logger": ["csv", "csv", "own", None],
+        "datamodule": [False, True],
+        "ask": [None, "stop", "save"],
+        "ask_in": ["on_train_batch_end", "on_train_epoch_end", "on_validation_end"],
+        "test": [False, True],
+        "stateful": [False, True],
+        "subclass": [None, "module", "checkpoint", "trainer"],
+    },
+}
+FAILURES = [
+    ("kill", True), ("kill", True), ("kill", False), ("stay away", True), ("stay away", True), ("stay away", False),
+    ("SIGINT", True), ("SIGTERM", True), ("rollback", True),
+]
+
+
+class Failure(NamedTuple):
+    """What happens once, at the first call of a hook in a step.
+
+    After "kill" the launcher restarts the process at once, and after "stay away" the new process waits until another
+    has finished the script. The signals go to the launcher, whose command then runs again. "rollback" kills the server.
+    """
+
+    how: str
+    hook: str
+    step: int
+    leads: bool
+
+
+def configuration(name):
+    """Returns the options for a name such as hf:7."""
+    framework = name.partition(":")[0]
+    c = {option: random.Random(f"{name} {option}").choice(values) for option, values in OPTIONS[framework].items()}
+    r = random.Random(name)
+    c["framework"] = framework
+    c["examples"] = 8 * c["batches"] - (r.choice([0, 1, 5]) if c["data"] == "same" else 0)
+    c["curve"] = [round(r.random(), 3) for _ in range(40)]  # the metric by step, so that no decision depends on rounding
+    # Transformers refuses the other combinations.
+    if framework == "hf" and c["eval"] == "no":
+        c.update(best=False, patience=0, eval_on_start=False, save=c["save"].replace("best", "no"))
+    if framework == "hf" and c["best"] and c["save"] != "best":
+        c["save"] = c["eval"]
+    return c
+
+
+def failure(name, number, calm):
+    """Draws a hook of the run without failures and then one of its calls, so that rare hooks are hit as often as others."""
+    r = random.Random(f"{name} failure {number}")
+    how, leads = r.choice(FAILURES)
+    events = calm.trace_of(leads)
+    hook = r.choice(sorted({event.hook for event in events}))
+    event = r.choice([event for event in events if event.hook == hook])
+    return Failure(how, hook, event.step, event.leads)

@@ -1,0 +1,289 @@
+"""A user's script. It reads draw.json, records every hook in a file of its process, and suffers the drawn failure."""
+
+import json
+import os
+import pathlib
+import signal
+import time
+
+import torch
+
+c = json.loads(pathlib.Path("draw.json").read_text())
+IS_JOB = "TRIBUTARY_RUN" in os.environ
+JOB_OPTIONS = {"settings": {"checkpoint": {"every": 2}}} if c["failure"] and c["failure"][0] == "rollback" else {}
+TRACE = f"trace-{time.time_ns()}-{os.getpid()}"
+
+torch.manual_seed(0)
+X = torch.randn(64, 4)
+net = torch.nn.Linear(4, 1)
+held_out = X[-11:]
+# With equal examples, a run can be compared with one that shuffles in another order.
+rows = X[:c["examples"]] if c["data"] == "ordered" else X[:1].repeat(c["examples"], 1)
+
+
+def wait_for(path):
+    while not os.path.exists(path):
+        time.sleep(0.01)
+
+
+def fail(how):
+    pathlib.Path("hit").write_text(TRACE)
+    if how == "rollback":
+        wait_for("rolled back")
+    elif how.startswith("SIG"):
+        wait_for("launcher")
+        os.kill(int(pathlib.Path("launcher").read_text()), getattr(signal, how))
+        wait_for(os.path.join(os.environ["TRIBUTARY_RUN_FOLDER"], "leaving"))
+    else:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
+def record(hook, step, leads, **reads):
+    reads["weights"] = sum(float(p.detach().sum()) for p in net.parameters())
+    with open(TRACE, "a") as file:
+        print(json.dumps([hook, step, leads, reads], default=float), file=file)
+    if c["failure"] and c["failure"][1:] == [hook, step, leads] and not os.path.exists("hit"):
+        fail(c["failure"][0])
+
+
+def loss_of(x):
+    return (net(x)[:, 0] - 3 * x[:, 0] - 1).square().mean()
+
+
+def hf():
+    import transformers
+
+    class Steering(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
+        """Changes the loss after each evaluation, in the way that the manual advises."""
+
+        in_every_process = True
+
+        def __init__(self):
+            self.scale = 1.0
+
+        def on_evaluate(self, args, state, control, metrics, **_):
+            self.scale *= 0.5 + metrics["eval_score"] / 2
+
+        def state(self):
+            return {"args": {}, "attributes": {"scale": self.scale}}
+
+    steering = Steering()
+
+    class Model(torch.nn.Module):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def forward(self, x, labels):
+            return {"loss": steering.scale * loss_of(x), "logits": self.net(x)}
+
+    class Penalty(transformers.Trainer):
+        def training_step(self, *args, **kwargs):
+            loss = super().training_step(*args, **kwargs)
+            if self.accelerator.sync_gradients:
+                self.accelerator.backward(net.weight.square().sum())
+            return loss
+
+    class Logging(transformers.Trainer):
+        def log(self, logs, *args, **kwargs):
+            super().log({**logs, "size": float(net.weight.detach().norm())}, *args, **kwargs)
+
+        def evaluate(self, *args, **kwargs):
+            return {**super().evaluate(*args, **kwargs), "eval_more": 1.0}
+
+    class Clipping(transformers.Trainer):
+        def _clip_grad_norm(self, model):
+            see("_clip_grad_norm", self.state)
+            return super()._clip_grad_norm(model)
+
+    def see(name, state, **more):
+        record(name, state.global_step, state.is_world_process_zero, epoch=state.epoch, history=len(state.log_history),
+               best=[state.best_metric, state.best_model_checkpoint], **more)
+
+    def is_asked(name, step):
+        is_due = step >= c["ask_at"] and (c["ask"] == "should_training_stop" or step % c["ask_at"] == 0)
+        return c["ask"] and name == c["ask_in"] and is_due and (c["ask"], c["eval"]) != ("should_evaluate", "no")
+
+    def hook(name):
+        def call(self, args, state, control, optimizer, train_dataloader, logs=None, metrics=None, **_):
+            if is_asked(name, state.global_step):
+                setattr(control, c["ask"], True)
+            if c["misled"] and IS_JOB and name == "on_log" and not state.is_world_process_zero:
+                control.should_training_stop = True  # This stands for a rule that sees the loss of only one rank.
+            figures = {key: x for key, x in (logs or metrics or {}).items() if "runtime" not in key and "second" not in key}
+            see(name, state, rate=optimizer and optimizer.param_groups[0]["lr"], loader=len(train_dataloader or ()), logs=figures,
+                training=model.training, has_grad=net.bias.grad is not None, sync=trainer.accelerator.sync_gradients)
+
+        return call
+
+    unseen = {"on_init_end", "" if c["watch_gradients"] else "on_pre_optimizer_step"}
+    hooks = {name: hook(name) for name in dir(transformers.TrainerCallback) if name.startswith("on_") and name not in unseen}
+    callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"]
+    callbacks.append(type("Recorder", (transformers.TrainerCallback,), hooks)())
+    arguments = transformers.Seq2SeqTrainingArguments if c["subclass"] == "seq2seq" else transformers.TrainingArguments
+    args = arguments(
+        "out", use_cpu=True, report_to=[], learning_rate=0.05, per_device_train_batch_size=4, per_device_eval_batch_size=3,
+        max_grad_norm=c["clip"], gradient_accumulation_steps=c["accumulate"], num_train_epochs=c["epochs"], max_steps=c["max_steps"],
+        lr_scheduler_type=c["scheduler"], logging_strategy=c["log"], logging_steps=c["log_every"], eval_strategy=c["eval"],
+        eval_steps=c["every"], eval_on_start=c["eval_on_start"], save_strategy=c["save"], save_steps=c["every"],
+        save_total_limit=c["limit"], load_best_model_at_end=c["best"], disable_tqdm=not c["bar"],
+        metric_for_best_model=None if c["eval"] == "no" else "score",
+        train_sampling_strategy="sequential" if c["data"] == "ordered" else "random")
+    subclasses = {"penalty": Penalty, "logging": Logging, "seq2seq": transformers.Seq2SeqTrainer, "clipping": Clipping}
+    cls = subclasses.get(c["subclass"], transformers.Trainer)
+    options = {}
+    if IS_JOB:
+        import tributary.hf
+
+        cls = tributary.hf.adopt(cls)
+        options["job_options"] = JOB_OPTIONS
+    model = Model()
+    train, evaluation = ([{"x": x, "labels": 0} for x in part] for part in (rows, held_out))
+    trainer = cls(model, args, train_dataset=train, eval_dataset=evaluation, callbacks=callbacks, **options,
+                  compute_metrics=lambda p: {"score": c["curve"][trainer.state.global_step], "n": len(p.label_ids)})
+    result = trainer.train()
+    trainer.save_model()
+    trainer.save_state()
+    see("result", trainer.state, train_loss=result.training_loss)
+
+
+def lightning():
+    import pytorch_lightning as pl
+    from torch.utils.data import DataLoader, DistributedSampler
+
+    def see(name):
+        saver = trainer.checkpoint_callback
+        record(name, trainer.global_step, trainer.is_global_zero, epoch=trainer.current_epoch, stop=trainer.should_stop,
+               training=model.training, last_batch=trainer.is_last_batch, metrics=dict(trainer.callback_metrics),
+               rate=trainer.optimizers[0].param_groups[0]["lr"] if trainer.optimizers else None,
+               best=saver and os.path.relpath(saver.best_model_path or "."), counted=recorder.state_dict())
+
+    class Data(pl.LightningDataModule):
+        def prepare_data(self):
+            pathlib.Path("out/prepared.txt").touch()
+            # In a later stage, a process may find that the other has ended, and then prepares the data itself.
+            if self.trainer.state.fn == "fit":
+                record("prepare_data", 0, True)
+
+        def train_dataloader(self):
+            sampler = None if IS_JOB else DistributedSampler(rows, 2, int(os.environ["RANK"]), shuffle=False)
+            return DataLoader(rows, 4, sampler=sampler)
+
+        def val_dataloader(self):
+            return DataLoader(held_out[:1].repeat(8, 1), 4)
+
+    class Model(pl.LightningModule):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def training_step(self, x, _):
+            loss = loss_of(x)
+            self.log("loss", loss, on_step=True, on_epoch=True, sync_dist=True)
+            return loss
+
+        def validation_step(self, x, _):
+            self.log_dict({"val": loss_of(x), "score": c["curve"][self.global_step]}, sync_dist=True)
+
+        def test_step(self, x, _):
+            self.log("test", loss_of(x), sync_dist=True)
+
+        def configure_optimizers(self):
+            optimizer = torch.optim.SGD(self.parameters(), 0.05, 0.5)
+            schedulers = torch.optim.lr_scheduler
+            if c["scheduler"] == "plateau":
+                plan = {"scheduler": schedulers.ReduceLROnPlateau(optimizer, patience=0, factor=0.5), "monitor": "score", "strict": False}
+            elif c["scheduler"]:
+                plan = {"scheduler": schedulers.StepLR(optimizer, 1, 0.8), "interval": c["scheduler"]}
+            return {"optimizer": optimizer, "lr_scheduler": plan} if c["scheduler"] else optimizer
+
+    class Collecting(Model):
+        """Computes its figures at the ends of epochs."""
+
+        def __init__(self):
+            super().__init__()
+            self.outputs = []
+
+        def validation_step(self, x, _):
+            self.outputs.append(loss_of(x))
+
+        def on_validation_epoch_end(self):
+            see("module.on_validation_epoch_end")
+            self.log_dict({"val": torch.stack(self.outputs).mean(), "score": c["curve"][self.global_step]}, sync_dist=True)
+            self.outputs.clear()
+
+        def on_train_epoch_end(self):
+            see("module.on_train_epoch_end")
+            self.log("size", net.weight.detach().norm(), sync_dist=True)
+
+    class Named(pl.callbacks.ModelCheckpoint):
+        def format_checkpoint_name(self, *args, **kwargs):
+            return super().format_checkpoint_name(*args, **kwargs).replace("epoch=", "e")
+
+    class Saving(pl.Trainer):
+        def save_checkpoint(self, filepath, weights_only=None, storage_options=None):
+            super().save_checkpoint(filepath, False, storage_options)
+
+    class Own(pl.loggers.Logger):
+        name = version = "own"
+
+        def log_metrics(self, metrics, step=None):
+            pass
+
+        def log_hyperparams(self, *args, **kwargs):
+            pass
+
+    class Counting(pl.Callback):
+        epochs = 0
+
+        def state_dict(self):
+            return {"epochs": self.epochs} if c["stateful"] else {}
+
+        def load_state_dict(self, state):
+            self.epochs = state["epochs"]
+
+    def hook(name):
+        def call(self, *_, **__):
+            self.epochs += name == "on_train_epoch_end"
+            if name == c["ask_in"] and trainer.global_step >= c["ask_at"]:
+                trainer.should_stop |= c["ask"] == "stop"
+                if c["ask"] == "save":
+                    trainer.save_checkpoint(f"out/asked-{trainer.global_step}.ckpt")
+            see(name)
+
+        return call
+
+    names = [name for name in dir(pl.Callback) if name.startswith("on_") and name != "on_exception"] + ["setup", "teardown"]
+    recorder = type("Recorder", (Counting,), {name: hook(name) for name in names})()
+    callbacks = [recorder] + [pl.callbacks.EarlyStopping("score", patience=c["patience"], strict=False)] * bool(c["patience"])
+    saving = {"best": {"monitor": "score", "save_top_k": c["top"]},
+              "steps": {"every_n_train_steps": 2, "save_top_k": 1 if c["top"] == 1 else -1}}.get(c["save"])
+    if saving:
+        callbacks.append((Named if c["subclass"] == "checkpoint" else pl.callbacks.ModelCheckpoint)(save_last=c["last"], **saving))
+    logger = {"csv": pl.loggers.CSVLogger("out"), "own": Own(), None: False}[c["logger"]]
+    trainer = (Saving if c["subclass"] == "trainer" else pl.Trainer)(
+        accelerator="cpu", devices=1 if IS_JOB else 2, strategy="auto" if IS_JOB else "ddp", default_root_dir="out", logger=logger,
+        callbacks=callbacks, max_epochs=c["epochs"], min_epochs=c["min_epochs"], max_steps=c["max_steps"],
+        accumulate_grad_batches=c["accumulate"], gradient_clip_val=c["clip"], val_check_interval=c["val_interval"],
+        check_val_every_n_epoch=c["val_epochs"], limit_train_batches=c["limit_batches"], num_sanity_val_steps=c["sanity"],
+        log_every_n_steps=c["log_every"], enable_checkpointing=c["save"] != "no", enable_progress_bar=c["bar"], enable_model_summary=False)
+    if IS_JOB:
+        import tributary.lightning
+
+        tributary.lightning.adopt(trainer, **JOB_OPTIONS)
+    model = Collecting() if c["subclass"] == "module" else Model()
+    data = Data()
+    os.makedirs("out", exist_ok=True)
+    if c["datamodule"]:
+        trainer.fit(model, datamodule=data)
+    else:
+        trainer.fit(model, data.train_dataloader(), data.val_dataloader())
+    see("fitted")
+    if c["test"]:
+        best = "best" if getattr(trainer.checkpoint_callback, "best_model_path", "") else None
+        trainer.test(model, data.val_dataloader(), ckpt_path=best, verbose=False)
+    see("result")
+
+
+{"hf": hf, "lightning": lightning}[c["framework"]]()
+pathlib.Path("finished").touch()

@@ -1,0 +1,111 @@
+"""Trainer and Lightning behave as under DDP, also after a failure. The package `conformance` draws and compares the runs."""
+
+import importlib.util
+import pathlib
+import tempfile
+import unittest
+
+from cluster import LONG, SOAK, long
+from conformance import draw
+from conformance.__main__ import PAGE, page
+from conformance.accepted import is_accepted
+from conformance.cases import Refused, make_runs, unaccepted
+from conformance.compare import against_calm, against_ddp
+from conformance.draw import Failure
+from conformance.runs import Event, Run, Runner
+
+HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("transformers", "accelerate", "pytorch_lightning", "rich")))
+DRAWN_SEEDS = range(200 if SOAK else 12 if LONG else 0)
+
+
+@unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers, accelerate, pytorch_lightning and rich are not installed")
+class Seeds(unittest.TestCase):
+    """The short tests name their failures, whose course does not depend on the machine's load."""
+
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.runner = cls.enterClassContext(Runner())
+
+    def folder(self):
+        return pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="tributary-")))
+
+    def check(self, name, *failures, **needed):
+        """Returns the runs of a seed. `needed` has the options for which the test has chosen it."""
+        options = draw.configuration(name)
+        self.assertEqual({key: options[key] for key in needed}, needed)
+        runs = dict(make_runs(self.runner, self.folder(), name, failures))
+        for label, differences in unaccepted(runs).items():
+            self.fail("\n".join([f"{name} {label} {runs[label].failure}", *map(str, differences), runs[label].log]))
+        for failure, run in zip(failures, list(runs.values())[2:]):
+            self.assertTrue(run.hit or not isinstance(failure, Failure), failure)
+        return runs
+
+    def test_trainer_loses_its_leader_in_an_evaluation(self):
+        """The second failure is in the last evaluation, and the best weights are earlier ones."""
+        runs = self.check("hf:211", Failure("stay away", "on_evaluate", 2, True), Failure("stay away", "on_evaluate", 6, True),
+                          eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, misled=True)
+        self.assertNotIn("on_evaluate changes", runs["calm"].log)
+        self.assertNotIn("does not run", runs["calm"].log)
+
+    def test_trainer_stops_despite_sigterm(self):
+        self.check("hf:204", Failure("SIGTERM", "on_evaluate", 2, True), ask="should_training_stop", ask_in="on_evaluate", ask_at=2)
+
+    def test_trainer_says_what_it_does_not_honour(self):
+        runs = self.check("hf:9", ask="should_epoch_stop", subclass="clipping")
+        for text in "should_epoch_stop has no effect", "set should_training_stop", "Clipping._clip_grad_norm does not run":
+            self.assertEqual(runs["calm"].log.count(text), 1, runs["calm"].log)
+
+    def test_lightning_loses_its_leader_in_a_validation(self):
+        """The second failure is in the last validation."""
+        self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),
+                   bar=True, datamodule=True, subclass="module", save="best", stateful=True, epochs=2)
+
+    def test_lightning_stops_despite_ctrl_c(self):
+        self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), ask="stop", ask_in="on_validation_end")
+
+    def test_lightning_stops_within_a_step_and_runs_again(self):
+        self.check("lightning:0", Failure("kill", "fitted", 4, True), ask="save", accumulate=3, val_interval=0.5, patience=2)
+
+    @long
+    def test_rollbacks(self):
+        self.check("hf:211", Failure("rollback", "on_step_end", 5, True))
+        self.check("lightning:168", Failure("rollback", "on_train_batch_end", 3, True))
+
+    @long
+    def test_drawn_seeds(self):
+        for name in (f"{framework}:{seed}" for seed in DRAWN_SEEDS for framework in draw.OPTIONS):
+            with self.subTest(name):
+                try:
+                    self.check(name, 0, 1)
+                except Refused as e:
+                    self.skipTest(f"{name} fails under plain DDP: {str(e).splitlines()[-1]}")
+
+
+class Comparison(unittest.TestCase):
+    def run_of(self, *hooks, failure=None, model=1.0, **reads):
+        traces = {name: [Event(hook, 1, leads, {"weights": 1.0, **reads}) for hook in (*hooks, "result")]
+                  for name, leads in (("a", True), ("b", False))}
+        options = draw.configuration("hf:0")
+        return Run(options, failure, 0, "", traces, "a", {"out/model.safetensors": {"w": [model]}})
+
+    def kinds(self, compare, run):
+        differences = compare(self.run_of("on_step_end", "on_epoch_end"), run)
+        return {(d.role, d.kind) for d in differences if not is_accepted(d, run) and d.role != "other"}
+
+    def test_differences_from_ddp(self):
+        for run, want in ((self.run_of("on_step_end", "on_epoch_end", model=1.00001), set()),
+                          (self.run_of("on_step_end", "on_epoch_end", model=1.01), {("file", "reads")}),
+                          (self.run_of("on_step_end", "on_epoch_end", weights=2.0), {("leader", "reads")}),
+                          (self.run_of("on_epoch_end", "on_step_end"), {("leader", "reorders")}),
+                          (self.run_of("on_step_end"), {("leader", "lacks")})):
+            self.assertEqual(self.kinds(against_ddp, run), want)
+
+    def test_only_a_rollback_repeats_the_end_of_an_epoch(self):
+        for how, want in ("kill", {("survivor", "repeats")}), ("rollback", set()):
+            run = self.run_of("on_step_end", "on_epoch_end", "on_epoch_end", failure=Failure(how, "on_step_end", 1, True))
+            self.assertEqual(self.kinds(against_calm, run), want)
+
+    def test_the_manual_has_the_accepted_differences(self):
+        self.assertEqual(PAGE.read_text(), page(), "run python -m conformance in python/tests")
