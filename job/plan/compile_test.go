@@ -375,6 +375,15 @@ func TestSparse(t *testing.T) {
 	}
 }
 
+// The files of TestExplain have the conditions on a script, which a built-in worker meets by itself.
+func TestExplainOfABuiltInModelNamesNoScript(t *testing.T) {
+	p := compile(t, tensorsJob(func(*job.Spec) {}))
+	p.Spec.Model.Kind = job.Default().Model.Kind
+	if got := strings.Join(p.reproducible(), "\n"); !strings.HasPrefix(got, "yes, bit for bit") || strings.Contains(got, "script") {
+		t.Error(got)
+	}
+}
+
 func TestExplainNamesTheSchedule(t *testing.T) {
 	p := compile(t, tensorsJob(func(s *job.Spec) {
 		s.Optimizer.Schedule.Kind, s.Optimizer.Schedule.Warmup, s.Optimizer.Schedule.Min = "cosine", 5, 1e-4

@@ -430,7 +430,9 @@ func (p *Pipeline) reproducible() []string {
 	if s.Encoding.Feedback() {
 		why = append(why, "while no worker is lost between two checkpoints: the residuals of its ranks restart at 0 (ef_resets in tributary status)")
 	}
-	if len(why) == 0 {
+	if len(why) == 0 && s.OwnWorkers() {
+		why = append(why, "bit for bit if your script meets the conditions below: for any number of shards, servers and workers, any order of arrival, retries and crashes")
+	} else if len(why) == 0 {
 		why = append(why, "yes, bit for bit: for any number of shards, servers and workers, any order of arrival, retries and crashes")
 	}
 	sum := fmt.Sprintf("ranks (%d)", p.Ranks)
@@ -444,7 +446,20 @@ func (p *Pipeline) reproducible() []string {
 		sum += fmt.Sprintf(", round_aggregate (%t)", s.RoundAggregate)
 	}
 	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on %s, batch, seed and chunk length (%d)", s.Numerics(), sum, p.Layout.ChunkLen),
-		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")
+		p.workerConditions())
+}
+
+// workerConditions returns the lines that state what the workers' code must do for a reproducible result. The servers
+// cannot see whether a script does.
+func (p *Pipeline) workerConditions() string {
+	if !p.Spec.OwnWorkers() {
+		return "gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)"
+	}
+	return "your script must compute the same update whenever it repeats a step, in any process; it needs:\n" +
+		"- seeded initial weights, and random numbers that follow from the rank (or client) and the step\n" +
+		"- data that is the same when it is read again\n" +
+		"- no state that a restart loses (in Python, keep it in store= or client_state())\n" +
+		"- deterministic kernels, the same number of threads, and one kind of processor or GPU"
 }
 
 // Tensors returns a table of the model's tensors, one per line, with their shapes, shards and optimizer settings.
