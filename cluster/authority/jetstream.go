@@ -178,7 +178,7 @@ func (j *JetStream) attach(ctx context.Context, patience time.Duration) error {
 	}
 	cfg := s.CachedInfo().Config
 	if !cfg.AllowAtomicPublish || !cfg.AllowMsgTTL {
-		return permanent{fmt.Errorf("the bucket lacks atomic batches or times to live (server %s); use nats-server 2.12 or later and a bucket that Tributary created", j.nc.ConnectedServerVersion())}
+		return permanent{fmt.Errorf("the bucket lacks atomic batches or times to live (server %s); use nats-server 2.14.3 or later (or 2.12.12) and a bucket that Tributary created", j.nc.ConnectedServerVersion())}
 	}
 	if len(cfg.Subjects) != 1 || !strings.HasPrefix(cfg.Subjects[0], prefix) || !strings.HasSuffix(cfg.Subjects[0], ".>") ||
 		strings.Count(cfg.Subjects[0], ".") != 3 || cfg.MaxMsgsPerSubject != 1 {

@@ -113,7 +113,7 @@ func (f *Folder) newCertificate(valid time.Duration) ([]byte, error) {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...), err
 }
 
-const serverConfig = `# Runs a stock nats-server (2.12 or later) as the cluster's broker: nats-server -c nats.conf
+const serverConfig = `# Runs a stock nats-server (2.12.12, or 2.14.3 and later) as the cluster's broker: nats-server -c nats.conf
 # It needs the folder broker beside this file. If you move both, change the paths of broker.pem. Your changes are kept.
 port: %[1]s
 max_payload: 8MB

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
@@ -144,7 +145,27 @@ func (c *checker) checkBroker(ctx context.Context, r *report, address string) co
 	nc.SetErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}) // The checks report permission errors themselves.
 	c.checkTLS(r, target, nc)
 	r.add(passed, "login", target, "the broker (NATS %s) admits this client", nc.ConnectedServerVersion())
+	checkBrokerVersion(r, target, nc.ConnectedServerVersion())
 	return conn
+}
+
+// safeBrokers names the releases of NATS without a known way around permissions.
+const safeBrokers = "2.12.12 or a later 2.12, or to 2.14.3 or later"
+
+// checkBrokerVersion warns of a NATS server whose permissions can be bypassed. Jobs still train with it.
+func checkBrokerVersion(r *report, target, version string) {
+	v := make([]int, 3)
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]); err != nil {
+		return
+	}
+	fixed := []int{2, 14, 3}
+	if v[0] == 2 && v[1] == 12 {
+		fixed = []int{2, 12, 12}
+	}
+	isPreview := strings.Contains(version, "-")
+	if order := slices.Compare(v, fixed); order < 0 || order == 0 && isPreview {
+		r.add(warning, "version", target, "NATS %s has known ways around its permissions; upgrade it to %s", version, safeBrokers)
+	}
 }
 
 // checkRoute reports whether host:port accepts connections. For WebSocket it uses the environment's proxy, if any.

@@ -47,7 +47,7 @@ func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) boo
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		r.add(failure, "jetstream", "", "the broker has no JetStream for this account; enable it (nats-server -js), or use tributary broker")
 	case account != nil && account.API.Level < leastAPILevel:
-		r.add(failure, "jetstream", "", "NATS %s is too old for the store; upgrade it to 2.12 or later", nc.ConnectedServerVersion())
+		r.add(failure, "jetstream", "", "NATS %s is too old for the store; upgrade it to %s", nc.ConnectedServerVersion(), safeBrokers)
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		if checkRoomForStore(r, account, nc.ConnectedClusterName() != "") {
 			r.add(passed, "jetstream", "", "JetStream is enabled, and the first server will create the store")

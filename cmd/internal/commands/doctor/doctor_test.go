@@ -1,12 +1,15 @@
 package doctor
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -157,6 +160,54 @@ func TestOtherBroker(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A proxy on this machine replaces the version in a broker's greeting.
+func TestOldBrokerIsOnlyAWarning(t *testing.T) {
+	b := startBroker(t, broker.Options{})
+	for version, warns := range map[string]bool{"2.11.17": true, "2.12.0": true, "2.12.11": true, "2.12.12": false, "2.12.13": false,
+		"2.14.2": true, "2.14.3-RC.1": true, "2.14.3": false, "2.15.0": false, "3.0.0": false, "unknown": false} {
+		r := examine(t, Cmd{Broker: cli.Broker{NATS: withVersion(t, b.URL(), version)}}, 0)
+		expect(t, r, "ok login .*NATS "+version, "ok jetstream")
+		warned := slices.ContainsFunc(r, func(f finding) bool {
+			return f.Status == warning && strings.Contains(f.Message, "upgrade it to 2.12.12")
+		})
+		if warned != warns {
+			t.Errorf("NATS %s: warned = %t in %+v", version, warned, r)
+		}
+	}
+}
+
+// withVersion returns the address of a proxy at which the broker at url appears to have another version.
+func withVersion(t *testing.T, url, version string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { l.Close() })
+	serve := func(client net.Conn) {
+		defer client.Close()
+		upstream, err := net.Dial("tcp", strings.TrimPrefix(url, "nats://"))
+		if err != nil {
+			return
+		}
+		go func() {
+			io.Copy(upstream, client)
+			upstream.Close()
+		}()
+		for lines := bufio.NewReader(upstream); err == nil; {
+			var line string
+			line, err = lines.ReadString('\n')
+			if strings.HasPrefix(line, "INFO ") {
+				line = strings.Replace(line, server.VERSION, version, 1)
+			}
+			io.WriteString(client, line)
+		}
+	}
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			go serve(client)
+		}
+	}()
+	return l.Addr().String()
 }
 
 func TestServerFindings(t *testing.T) {
