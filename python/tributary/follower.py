@@ -8,6 +8,7 @@ from typing import Iterator, Optional
 import numpy as np
 import torch
 
+from ._base.guard import guarded
 from ._launch.exporting import temporary_export
 from ._checks.training.changes import followed
 from ._loop.sharded import StandIn, fill, refuse_sharded, sharded_site
@@ -37,6 +38,7 @@ def _install(model: torch.nn.Module, job: str, tensors: dict[str, torch.Tensor])
         set_value(mine[name], t.float() if t.dtype == torch.bfloat16 != mine[name].dtype else t)
 
 
+@guarded
 def _warn_of_extra_layers(model: torch.nn.Module, job: str, names: set[str]) -> None:
     """Warns of a trainable parameter that the job lacks. A frozen one, such as the base of adapters, belongs to the script."""
     extra = [own_name(n) for n, p in model.named_parameters() if p.requires_grad and own_name(n) not in names]

@@ -8,10 +8,13 @@ import torch
 
 from ._base.arguments import clip_section, plain, without_ignored
 from ._base.deferred import Deferred
+from ._base.guard import guarded
+from ._base.inner_tensors import inner_tensors, is_dense
 from ._tables.tables import job_modules, without_warnings
 
 Named = dict[str, torch.Tensor]
 COMPILED = "_orig_mod."  # what torch.compile puts into names
+TRAVELLING_FLOAT8 = ("torch.float8_e5m2", "torch.float8_e8m0fnu")  # Stored jobs have buffers of these types.
 
 
 def unwrap(model: Any) -> torch.nn.Module:
@@ -41,7 +44,7 @@ def own_name(name: str) -> str:
 
 def tensors_of(model: torch.nn.Module) -> tuple[Named, Named, Named, Named]:
     """The trained parameters, the buffers that the job has, and what stays with this
-    process: frozen parameters, and saved buffers with infinities, such as masks."""
+    process: frozen parameters, saved buffers with infinities, such as masks, and those that cannot travel."""
     named: Named = {own_name(n): p for n, p in model.named_parameters() if p.requires_grad and p.numel()}  # tied ones come once
     if not named and not job_modules(model):
         raise ValueError("the model has no parameters to train")
@@ -51,8 +54,26 @@ def tensors_of(model: torch.nn.Module) -> tuple[Named, Named, Named, Named]:
     buffers: Named = {}
     for n, b in model.named_buffers():
         if n in saved and b.numel() and not b.is_complex():
-            (buffers if is_sharded(b) or torch.isfinite(b).all() else kept)[own_name(n)] = b
+            (buffers if can_travel(b) and (is_sharded(b) or _is_finite(b)) else kept)[own_name(n)] = b
     return named, buffers, frozen, kept
+
+
+def can_travel(t: torch.Tensor) -> bool:
+    """Reports whether a job can read a tensor as float32 and write it back, unlike a quantized or a sparse one."""
+    t = local(t)
+    return is_dense(t) and (not is_float8(t) or str(t.dtype) in TRAVELLING_FLOAT8)
+
+
+def is_float8(t: torch.Tensor) -> bool:
+    """Reports whether a tensor has one of the 8-bit floating-point types, for which torch has few operators."""
+    return str(t.dtype).startswith("torch.float8")
+
+
+def _is_finite(t: torch.Tensor) -> bool:
+    try:
+        return bool(torch.isfinite(t.float() if is_float8(t) else t).all())
+    except (NotImplementedError, TypeError):  # A subclass may refuse any function.
+        return False
 
 
 def is_sharded(t: Any) -> bool:
@@ -118,13 +139,24 @@ def set_value(t: torch.Tensor, x: torch.Tensor) -> None:
 
 
 def digest(tensors: Named, site: Any = None) -> str:
-    """A few letters that tell other values apart, from a sample of each whole tensor. Sharded tensors need all processes of the site."""
+    """A few letters that tell other values apart, from a sample of each whole tensor. Sharded tensors need all processes of the site.
+
+    It serves only warnings, so it is empty if it cannot be computed."""
+    sharded = {name: t for name, t in sorted(tensors.items()) if is_sharded(t)}
+    gathered = {name: [site.sample(t.detach(), _stride(t))] if is_dense(t._local_tensor) else [] for name, t in sharded.items()}
+    return guarded(_hash_of_samples, otherwise="")(tensors, gathered)
+
+
+def _stride(t: torch.Tensor) -> int:
+    return max(1, t.numel() * (1 + t.is_complex()) // 1024)
+
+
+def _hash_of_samples(tensors: Named, gathered: dict[str, list[torch.Tensor]]) -> str:
     h = hashlib.sha256()
-    for name in sorted(tensors):
-        x = tensors[name].detach()
-        stride = max(1, x.numel() * (1 + x.is_complex()) // 1024)
-        sample = site.sample(x, stride) if is_sharded(x) else real(x).reshape(-1)[::stride]
-        h.update(f"{name} {tuple(x.shape)} ".encode() + sample.cpu().double().numpy().tobytes())
+    for name, t in sorted(tensors.items()):
+        h.update(f"{name} {tuple(t.shape)} ".encode())
+        for sample in gathered[name] if name in gathered else (real(x).reshape(-1)[::_stride(x)] for x in inner_tensors(t)):
+            h.update(sample.cpu().double().numpy().tobytes())
     return h.hexdigest()[:12]
 
 

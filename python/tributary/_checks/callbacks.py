@@ -3,10 +3,16 @@
 import logging
 from typing import Any, Optional
 
+from .._base.guard import guarded
 from .._base.script_files import is_library
 from .samples import Prints, prints_of
 
 log = logging.getLogger("tributary")
+
+
+@guarded
+def _has_own_state(callback: Any) -> bool:
+    return not is_library(callback.state_dict.__module__)
 
 
 class CallbackWatch:
@@ -17,7 +23,7 @@ class CallbackWatch:
 
     def __init__(self, job: str, callbacks: list[Any]) -> None:
         self._job = job
-        self._watched = [c for c in callbacks if not is_library(c.state_dict.__module__)]
+        self._watched = [c for c in callbacks if _has_own_state(c)]
         self._before: Optional[list[Prints]] = None
         self._batches = 0
 
@@ -25,11 +31,13 @@ class CallbackWatch:
         """Takes note that the state may change for another reason than a training batch."""
         self._before = None
 
+    @guarded
     def before_batch(self) -> None:
         """Takes the fingerprints at the start of a run of batches."""
         if self._before is None:
             self._before = [prints_of(c.state_dict()) for c in self._watched]
 
+    @guarded
     def after_batch(self, last: bool) -> None:
         """Names the callbacks that have changed. `last` says that a validation or the end of the epoch follows."""
         self._batches += 1

@@ -87,23 +87,23 @@ def _of_tensor(t: "torch.Tensor") -> bytes:
 
 
 def _of_array(x: np.ndarray) -> bytes:
-    values = x if x.size <= VALUES else x.flat[_positions(x.size, VALUES)]
+    values = x if x.size <= VALUES else x.flat[scattered(x.size, VALUES)]
     return b"%d " % x.size + values.tobytes()
 
 
 def checksum_of_values(x: "np.ndarray | torch.Tensor", count: int) -> int:
     """Returns 32 bits that follow from `count` values in float32, so an array and its copies have the same ones."""
     if isinstance(x, np.ndarray):
-        values = x.flat[_positions(x.size, count)]
+        values = x.flat[scattered(x.size, count)]
     else:
-        positions = sys.modules["torch"].from_numpy(_positions(x.numel(), count))
+        positions = sys.modules["torch"].from_numpy(scattered(x.numel(), count))
         values = x.detach().take(positions.to(x.device)).float().cpu().numpy()
     with np.errstate(all="ignore"):
         return zlib.crc32(values.astype(np.float32).tobytes())
 
 
 @functools.lru_cache(maxsize=256)
-def _positions(size: int, count: int) -> np.ndarray:
+def scattered(size: int, count: int) -> np.ndarray:
     """Returns scattered indexes. A fixed stride could meet the same corner of each image, or only padding."""
     if size <= count:
         return np.arange(size)
@@ -114,9 +114,15 @@ def checksum_of_whole(t: "torch.Tensor") -> "torch.Tensor":
     """Returns the sum of all bytes of a tensor, taken as 64-bit words. It does not wait for the tensor's device."""
     import torch
 
-    t = t.detach()
-    if type(t) is not torch.Tensor:  # A subclass, such as that of a quantized weight, may not show its bytes.
-        t = t.dequantize()
+    from .._base.inner_tensors import inner_tensors
+
+    first, *others = [_sum_of_words(x) for x in inner_tensors(t)] or [torch.tensor(0)]
+    return sum((x.to(first.device) for x in others), first)
+
+
+def _sum_of_words(t: "torch.Tensor") -> "torch.Tensor":
+    import torch
+
     data = t.contiguous().view(-1).view(torch.uint8)
     if data.storage_offset() % 8 or len(data) % 8 or not len(data):
         data = torch.cat([data, data.new_zeros(8 - len(data) % 8)])

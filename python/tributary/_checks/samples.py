@@ -9,8 +9,10 @@ from typing import Iterable, Mapping, Optional
 import numpy as np
 import torch
 
+from .._base.guard import guarded
+from .._base.inner_tensors import is_dense
 from .._loop.devices import to_host
-from ..model import Named, local, real
+from ..model import Named, is_float8, local, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
 OUTLINED = 32  # tensors of an outline
@@ -24,7 +26,7 @@ class Samples:
     """A few values of each of some tensors. They also show writes through `.data`, which torch does not count."""
 
     def __init__(self, tensors: Named) -> None:
-        self.tensors = {name: t for name, t in tensors.items() if can_sample(t)}
+        self.tensors = {name: t for name, t in tensors.items() if _is_plain(local(t))}
         self._addresses: list[int] = []
         # The views are grouped by device and type, so that one call copies a whole group.
         self._views: dict[tuple, dict[str, torch.Tensor]] = {}
@@ -36,7 +38,8 @@ class Samples:
             self._addresses = addresses
             self._views = {}
             for name, t in self.tensors.items():
-                self._views.setdefault((t.device, t.dtype), {})[name] = sample(t)
+                values = sample(t).view(torch.uint8) if is_float8(t) else sample(t)
+                self._views.setdefault((t.device, t.dtype), {})[name] = values
         return [torch.cat(list(views.values())) for views in self._views.values()]
 
     def values(self) -> torch.Tensor:
@@ -47,13 +50,18 @@ class Samples:
         """Returns the name of the tensor that an element of `values` belongs to."""
         return [name for views in self._views.values() for name, x in views.items() for _ in range(len(x))][index]
 
+    @guarded
     def remember(self) -> None:
         """Makes the present values those that `changed` compares with."""
+        self._values: list[torch.Tensor] = []  # If the samples cannot be taken, nothing counts as changed.
         self._values = self._take()
         self._layout = self._views
 
     def changed(self, exact: bool) -> list[str]:
         """Returns the names of the tensors that have other values now. Unless `exact`, rounding errors do not count."""
+        return guarded(self._changed, otherwise=[])(exact) if self._values else []
+
+    def _changed(self, exact: bool) -> list[str]:
         now = self._take()
         if len(now) == len(self._values) and all(
             a.dtype == b.dtype and a.device == b.device and torch.equal(a, b) for a, b in zip(now, self._values)
@@ -83,14 +91,11 @@ def sample(t: torch.Tensor) -> torch.Tensor:
 
 def can_sample(t: torch.Tensor) -> bool:
     """Reports whether `sample` and `differs` work on this kind of tensor."""
-    t = local(t)
-    plain = (
-        type(t) in (torch.Tensor, torch.nn.Parameter)
-        and t.layout == torch.strided
-        and not t.is_quantized
-        and not t.is_meta
-    )
-    return plain and (t.element_size() > 1 or not t.is_floating_point())  # torch cannot compare float8
+    return _is_plain(local(t)) and not is_float8(t)  # torch cannot compare float8
+
+
+def _is_plain(t: torch.Tensor) -> bool:
+    return type(t) in (torch.Tensor, torch.nn.Parameter) and is_dense(t)
 
 
 def differs(now: torch.Tensor, before: torch.Tensor, exact: bool) -> bool:

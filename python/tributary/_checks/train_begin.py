@@ -8,6 +8,8 @@ import inspect
 import logging
 from typing import Any, Iterator, Sequence
 
+from .._base.guard import guarded
+
 log = logging.getLogger("tributary")
 
 FLAGS = ("is_world_process_zero", "is_local_process_zero")
@@ -41,12 +43,17 @@ class TrainBegin:
 
     def answer(self, leads: bool) -> bool:
         """Returns `leads`, and takes note of the callback that is asking."""
-        frame = inspect.currentframe() if self._watches and not leads else None
+        if self._watches and not leads:
+            self._note_askers()
+        return leads
+
+    @guarded
+    def _note_askers(self) -> None:
+        frame = inspect.currentframe()
         while frame is not None:
             if frame.f_code.co_name == "on_train_begin" and frame.f_code.co_argcount:
                 self._askers.add(id(frame.f_locals.get(frame.f_code.co_varnames[0])))
             frame = frame.f_back
-        return leads
 
     def warn_of(self, callbacks: Sequence[object]) -> None:
         """Names those of some callbacks that have asked. A process calls it when it takes the lead."""

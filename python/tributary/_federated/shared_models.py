@@ -5,6 +5,7 @@ from typing import Any, Optional, Sequence, Union
 
 import numpy as np
 
+from .._base.guard import guarded
 from .._base.inspection import is_torch_client
 from .._checks.checksums import checksum_of_values, checksum_of_whole
 
@@ -125,4 +126,5 @@ def _module(client: Any) -> Any:
 
 
 def _checksums(module: Any) -> tuple:
-    return tuple(int(checksum_of_whole(p)) for p in module.parameters() if p.requires_grad and not p.is_meta)
+    trained = (p for p in module.parameters() if p.requires_grad and not p.is_meta)
+    return guarded(tuple, otherwise=())(int(checksum_of_whole(p)) for p in trained)

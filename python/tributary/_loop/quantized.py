@@ -7,7 +7,7 @@ import numpy as np
 import torch
 
 from .._base.deferred import Deferred
-from ..model import Named
+from ..model import Named, can_travel
 
 # These are the names that the safetensors format has for the types. A buffer of another type stays in the job.
 INTEGERS = {torch.int64: "I64", torch.int32: "I32", torch.int16: "I16", torch.int8: "I8", torch.uint8: "U8"}
@@ -16,12 +16,13 @@ TYPES = {**INTEGERS, **FLOATS, torch.bool: "BOOL"}
 
 
 def find_base(model: torch.nn.Module, trained: Named, buffers: Named) -> Named:
-    """Returns those of the buffers whose module has an integer matrix, and no trained parameter at any depth."""
+    """Returns those of the buffers whose module has a quantized matrix, and no trained parameter at any depth."""
     trained_ids = {id(p) for p in trained.values()}
     found: set[int] = set()
     for module in model.modules():
         saved = [t for key, t in module.named_buffers(recurse=False) if key not in module._non_persistent_buffers_set]
         has_matrix = any(t.dtype in INTEGERS and t.dim() > 1 for t in (*saved, *module.parameters(recurse=False)))
+        has_matrix |= any(t.dim() > 1 and not can_travel(t) for t in saved)
         if has_matrix and not any(id(p) in trained_ids for p in module.parameters()):
             found.update(id(t) for t in saved if is_plain(t))
     return {name: t for name, t in buffers.items() if id(t) in found}

@@ -17,6 +17,7 @@ import torch
 import torch.distributed as dist
 
 from .._base.collectives import lend
+from .._base.guard import guarded
 from .._tables.tables import refuse_tables
 from ..errors import Invalid
 from ..model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
@@ -267,6 +268,7 @@ def before_step(site: AnySite) -> None:
         )
 
 
+@guarded
 def unsharded_warning(site: AnySite, named: Named) -> str:
     """Returns a warning if FSDP does not average the gradient of one of the trained parameters, or else ""."""
     name = next((n for n, p in named.items() if not is_sharded(p)), None) if site.sharded and site.size > 1 else None

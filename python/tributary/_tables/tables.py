@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Iterable, Iterator, Optional
 import numpy as np
 import torch
 
+from .._base.guard import guarded
 from .._base.once import WarnOnce
 from .._launch.job_queries import connection_of, describe
 from ..errors import Invalid, JobDiffers, TributaryError
@@ -112,6 +113,7 @@ class Tables:
                     "make the optimizer from all of model.parameters(), or freeze the module with requires_grad_(False)"
                 )
 
+    @guarded
     def warn_of_own_groups(self, groups: Iterable[dict]) -> None:
         """Warns of a parameter group that was made for a table, since the table's rule does not read it."""
         names = {id(m.anchor): name for name, m in self.modules.items()}
@@ -170,6 +172,7 @@ class Tables:
             if x is not None
         }
 
+    @guarded
     def _warn_of_loop(self) -> None:
         """Warns of what the loop does that means something else for a table than for torch's modules."""
         for name, m in self.modules.items():
@@ -187,6 +190,7 @@ class Tables:
                     m._description["expire"],
                 )
 
+    @guarded
     def warn_of_rate(self, optimizers: Iterable[torch.optim.Optimizer], base: float, rate: float) -> None:
         """Warns if the loop's learning rate, in place of the job's `base`, gives a table an unexpected rate."""
         for name, m in self.modules.items():

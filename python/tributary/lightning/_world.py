@@ -6,6 +6,7 @@ import os
 import sys
 from typing import Any, Callable, Iterator
 
+from .._base.guard import guarded
 from .._frameworks.main_process import Role, set_rank
 from .._launch.barrier import Barrier
 from .._launch.leading import leads_late
@@ -90,6 +91,7 @@ def note_saved_config(trainer: Any, is_first: bool, is_resumed: bool) -> None:
                 callback.already_saved |= os.path.isfile(os.path.join(trainer.log_dir, callback.config_filename))
 
 
+@guarded
 def warn_of_batch_norm(trainer: Any, job: str, ranks: int) -> None:
     """Warns of `sync_batchnorm` if the job has several ranks."""
     if ranks > 1 and trainer._accelerator_connector._layer_sync is not None:

@@ -3,6 +3,7 @@
 import logging
 from typing import Any
 
+from ..._base.guard import guarded
 from ..._base.inspection import attributes_of
 
 log = logging.getLogger("tributary")
@@ -16,6 +17,7 @@ def has_evaluate(client: Any) -> bool:
     return owner is not None and owner.__module__.partition(".")[0] not in ("tributary", "flwr")
 
 
+@guarded
 def skips_evaluate(client: Any, job: dict) -> bool:
     """Reports whether a federated job leaves a client's `evaluate` unused, and its settings do not say so."""
     section = job.get("federated")

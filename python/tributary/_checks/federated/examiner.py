@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional
 
+from ..._base.guard import guarded_block
 from ..._base.once import WarnOnce
 from ..._base.script_files import UserCode
 from . import lost_state
@@ -52,7 +53,7 @@ class Examiner:
             return self._examined[number] < CALLS
         return len(self._examined) < CLIENTS
 
-    @contextlib.contextmanager
+    @guarded_block
     def _examining(self, client: Any, calls: Calls, call: dict, state: CallState, results: list) -> Iterator[None]:
         number = call["client"]
         exchanged = Exchanged(calls.arrays.size)

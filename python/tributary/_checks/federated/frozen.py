@@ -2,6 +2,7 @@
 
 import torch
 
+from ..._base.guard import guarded
 from ..._base.once import WarnOnce
 from ...model import Named
 from ..checksums import checksum_of_whole
@@ -16,6 +17,7 @@ def checksums(tensors: Named) -> Checksums:
     return {name: (t.dtype, checksum_of_whole(t)) for name, t in tensors.items()}
 
 
+@guarded
 def warn_of_changes(before: Checksums, tensors: Named) -> None:
     """Warns once if tensors no longer have their checksums. The conversion of a frozen tensor is no change."""
     changed = [

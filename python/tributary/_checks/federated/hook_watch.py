@@ -1,8 +1,8 @@
 """Notices hooks that change variables of the script which the clients use, and of which their processes have copies."""
 
-import contextlib
 from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional
 
+from ..._base.guard import guarded_block
 from ..._base.once import WarnOnce
 from ..._base.script_files import UserCode
 from .variables import Exchanged, Variables
@@ -24,7 +24,7 @@ class HookWatch:
         self._warn = WarnOnce()
         self._code = UserCode(make_client)
 
-    @contextlib.contextmanager
+    @guarded_block
     def watching(self, calls: "Calls", call: dict) -> Iterator[None]:
         """Surrounds a call of the server's code."""
         if call["method"] in NAMES and self._round is None:

@@ -8,6 +8,7 @@ import sys
 import weakref
 from typing import Any, Callable, Iterator
 
+from ..._base.guard import guarded, guarded_block
 from ..._base.once import WarnOnce
 
 ROUNDS = 5  # A process watches the first rounds that it sees.
@@ -42,7 +43,7 @@ class OptimizerWatch:
     def __reduce__(self) -> tuple:
         return OptimizerWatch, ()  # Another process has other optimizers.
 
-    @contextlib.contextmanager
+    @guarded_block
     def watching(self, node: int, number: int) -> Iterator[None]:
         """Surrounds the call of a node's `fit` in the round with the given number, and warns once."""
         torch = sys.modules.get("torch")
@@ -82,6 +83,7 @@ class OptimizerWatch:
         """Yields a dict that collects what the block does with each optimizer, by the optimizer's id."""
         uses: dict[int, _Use] = {}
 
+        @guarded
         def before(optimizer: Any) -> None:
             if id(optimizer) not in uses:
                 uses[id(optimizer)] = _Use(optimizer, not _state_tensors(optimizer), self._inherits(optimizer, node))
@@ -89,6 +91,7 @@ class OptimizerWatch:
             use.steps += use.depth == 0
             use.depth += 1
 
+        @guarded
         def after(optimizer: Any) -> None:
             uses[id(optimizer)].depth -= 1
 

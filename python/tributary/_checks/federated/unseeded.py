@@ -1,12 +1,13 @@
 """Notices clients that draw from the script's global generators, whose states a resumed run does not restore."""
 
-import contextlib
 import logging
 import random
 import sys
 from typing import Any, Callable, Iterator
 
 import numpy as np
+
+from ..._base.guard import guarded_block
 
 log = logging.getLogger("tributary")
 
@@ -25,7 +26,7 @@ class UnseededDraws:
         }
         self._continued = dict.fromkeys(self._watched, 0)
 
-    @contextlib.contextmanager
+    @guarded_block
     def watching(self) -> Iterator[None]:
         """Surrounds a call."""
         before = {name: read() for name, (read, _) in self._watched.items()}

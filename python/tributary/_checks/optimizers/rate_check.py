@@ -3,6 +3,7 @@
 import math
 from typing import Callable, Optional
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.notes import Notes
 
@@ -72,6 +73,7 @@ class RateCheck:
                 self._compare(due.step - 1, before, rates, "for the next step")
         notes[self._key] = due.step, rates, None if noted_at is None else moved
 
+    @guarded
     def _begins_decay(self, before: list[float], rates: list[float]) -> bool:
         """Reports whether rates that were constant have fallen, and not to those of a count that has started over."""
         first = self._notes.of_rank().get(self._first_key, ())
@@ -90,6 +92,7 @@ class RateCheck:
         self._doubt = ""
         return doubt
 
+    @guarded
     def _compare(self, step: int, had: list[float], rates: list[float], when: str) -> None:
         if pair := _differing(had, rates, self.ignored()):
             self._doubt = f"step {step} had the {self._noun} {pair[0]:.6g}, and this process computes {pair[1]:.6g}"

@@ -7,6 +7,8 @@ from typing import Any, Optional, Sequence
 
 import torch
 
+from ..._base.guard import guarded
+
 
 class StateEdits:
     """Compares the tensors in optimizers' `state` with those after the last update, without reading their values."""
@@ -15,14 +17,17 @@ class StateEdits:
         self._optimizers = optimizers
         self._versions: list[dict[int, int]] = []  # for each optimizer, or empty if no update has made the state
 
+    @guarded
     def remember(self) -> None:
         """Takes note of the state that an update has left."""
+        self.forget()  # Older versions must not stay if the next line fails.
         self._versions = [_versions(optimizer) for optimizer in self._optimizers]
 
     def forget(self) -> None:
         """Takes note that the job has replaced the state."""
         self._versions = []
 
+    @guarded
     def find(self) -> Optional[str]:
         """Returns the class of an optimizer whose state has changed since its last update, or None."""
         for optimizer, versions in zip(self._optimizers, self._versions):

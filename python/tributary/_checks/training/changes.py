@@ -6,12 +6,13 @@ from typing import Optional
 
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from ...errors import TributaryError
 from ...model import is_sharded
 from ..samples import Samples, can_sample, differs, near, sample
-from .check import Check
+from .check import UnguardedCheck
 
 # A process watches copies of the model between these two of its steps.
 COPIES_FROM = 8
@@ -46,7 +47,7 @@ def _box(tensors: ModelTensors) -> Optional[str]:
     """Returns the value of `project` if the parameters are the job's values after a clamp."""
     low = "LOW"
     high = "HIGH"
-    for bounds in sum(tensors.compare(_bounds), []):
+    for bounds in sum(tensors.compare(guarded(_bounds)), []):
         if bounds is None:
             return None
         low = bounds[0] or low
@@ -54,7 +55,7 @@ def _box(tensors: ModelTensors) -> Optional[str]:
     return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
 
 
-class Changes(Check):
+class Changes(UnguardedCheck):
     """Undoes or reports the loop's changes to the model that the job cannot follow.
 
     In a group, each process checks its own shards.
@@ -147,7 +148,7 @@ class Changes(Check):
         thorough = self._checks > 1 and not self._checks & (self._checks - 1)  # samples can miss a change of few values
         if not thorough and not self._site.any(bool(changed)):
             return
-        found = self._tensors.compare(lambda p, x: can_sample(p) and differs(p, x, exact=False))
+        found = self._tensors.compare(guarded(lambda p, x: can_sample(p) and differs(p, x, exact=False)))
         changed = [name for name, results in zip(self._tensors.named_parameters, found) if any(results)]
         box = changed and _box(self._tensors)
         if box:
@@ -166,6 +167,7 @@ class Changes(Check):
                 WRAPPER,
             )
 
+    @guarded
     def _check_local(self) -> None:
         samples = self._tensors.local_samples
         changed = samples.changed(exact=True)
@@ -185,6 +187,7 @@ class Changes(Check):
                 STORE,
             )
 
+    @guarded
     def _check_copies(self) -> None:
         """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
         if self._checks == COPIES_FROM:

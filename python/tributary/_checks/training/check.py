@@ -26,7 +26,8 @@ class Push(NamedTuple):
 class Check:
     """A check overrides the events that it needs. They are listed in the order in which a unit has them.
 
-    The processes of a group reach `assigned`, `pulled`, `before_push` and `sending` together, so these may communicate.
+    The processes of a group reach `assigned`, `pulled`, `before_push` and `sending` together, so these may communicate
+    in an `UnguardedCheck`. The events of all other checks run within `guarded`.
     """
 
     def epochs_planned(self, epoch_of: Callable[[int], int]) -> None:
@@ -79,3 +80,7 @@ class Check:
 
     def close(self) -> None:
         """The check has to remove its hooks."""
+
+
+class UnguardedCheck(Check):
+    """A check whose events communicate, or do more than warn. It guards the local computation of warnings itself."""

@@ -3,7 +3,6 @@
 A state that only names the present file is an example. A restart within that file skips or repeats batches.
 """
 
-import contextlib
 import dataclasses
 import random
 import zlib
@@ -12,6 +11,7 @@ from typing import Any, Optional
 import numpy as np
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ...ranks import dump
@@ -56,6 +56,7 @@ class CoarseState(Check):
         """Takes note that the due rank has got a new stream."""
         self._streams[self._due.rank] = _Stream()
 
+    @guarded
     def fetching(self) -> None:
         """Takes note that the due rank's stream is about to yield the first batch of a unit."""
         stream = self._streams[self._due.rank]
@@ -68,15 +69,15 @@ class CoarseState(Check):
         if stream is None or not source.startswith(STREAM):
             return
         self._fetching = None
-        with contextlib.suppress(Exception):  # A batch may have any class.
-            if stream.batch is None:
-                stream.batch = checksum_of(batch)
-                stream.step = self._due.step
-                return
-            self._left = ENOUGH
-            if self._generator_states() == self._draws and checksum_of(batch) != stream.batch:
-                stream.other_step = self._due.step
+        if stream.batch is None:
+            stream.batch = checksum_of(batch)
+            stream.step = self._due.step
+            return
+        self._left = ENOUGH
+        if self._generator_states() == self._draws and checksum_of(batch) != stream.batch:
+            stream.other_step = self._due.step
 
+    @guarded
     def saved(self, rank: int, state: object) -> None:
         """Takes note of the state_dict() that a rank's push carries."""
         if not self._left:

@@ -5,9 +5,11 @@ from typing import Any, Iterator, Sequence
 
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 
 
+@guarded
 def warn_of_one_graph(member: Member, parameters: Sequence[torch.Tensor]) -> None:
     """Warns if one compiled graph of the running backward pass returns the gradients of most parameters at once."""
     sizes = {id(p): p.numel() for p in parameters}

@@ -2,12 +2,12 @@
 
 from ..._loop.member import Member
 from ...model import Named, is_narrow
-from .check import Check
+from .check import UnguardedCheck
 
 CONVERTED_PROTOCOL = 13  # Older workers know no job that rounds these parameters.
 
 
-class Conversions(Check):
+class Conversions(UnguardedCheck):
     """Tells the worker, which must stop pulling rounded values if the job has the encoding `native`."""
 
     def __init__(self, member: Member, parameters: Named) -> None:

@@ -14,7 +14,7 @@ from ..._loop.rates import Rates
 from ..._loop.tensors import ModelTensors
 from ...errors import Invalid
 from ..samples import Prints, differences, first_difference, prints_of
-from .check import Check, Push
+from .check import Push, UnguardedCheck
 from .drill_folder import DrillFolder
 from .takeover import Takeover
 
@@ -52,7 +52,7 @@ def refuse_unrepeatable(description: JobDescription) -> None:
         refuse_drill(why)
 
 
-class Drill(Check):
+class Drill(UnguardedCheck):
     """Kills each process once at each of the drill's steps, and compares the units that are computed again."""
 
     def __init__(self, member: Member, description: JobDescription, tensors: ModelTensors, rates: Rates) -> None:

@@ -6,6 +6,7 @@ import time
 import traceback
 import weakref
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from .check import Check, Push
@@ -87,6 +88,7 @@ class EvaluationWaits(Check):
         if tally.add(seconds, now, member.due.step):
             member.warn.in_launch(MESSAGE, MESSAGE, member.job, tally.seconds, now - tally.began, self.advice)
 
+    @guarded
     def sample(self) -> bool:
         """Looks at the training thread, and reports whether further samples are needed."""
         due = self._member.due

@@ -8,6 +8,7 @@ from typing import Callable, NamedTuple, Optional
 
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.scaling import calling_scaler, writes_of_unscaling
 from ..._loop.unused import register_hook
@@ -40,6 +41,7 @@ class GradientCheck(Check):
             register_hook(p, functools.partial(_hook, weakref.ref(self), name)) for name, p in self._parameters.items()
         ]
 
+    @guarded
     def reached(self, name: str) -> None:
         """Takes note that a backward pass has reached a parameter."""
         if not self._reached:  # Queueing twice puts the call after those in which DDP and FSDP finish the gradients.
@@ -47,6 +49,7 @@ class GradientCheck(Check):
         p = self._parameters[name]
         self._reached.setdefault(name, None if is_sharded(p) else _stamp(p.grad))
 
+    @guarded
     def _remember(self) -> None:
         # torch.autograd.grad() calls the hooks too, but leaves no gradients.
         written = [name for name, before in self._reached.items() if _stamp(self._parameters[name].grad) != before]

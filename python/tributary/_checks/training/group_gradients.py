@@ -1,14 +1,15 @@
 """Warns of a process group whose members have different gradients, because the job gets only those of the first."""
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
-from ..samples import outline_of, outlines_differ
-from .check import Check, Push
+from ..samples import Outline, outline_of, outlines_differ
+from .check import Push, UnguardedCheck
 
 UNITS = 4  # A group compares this many of its first units that have gradients.
 
 
-class GroupGradients(Check):
+class GroupGradients(UnguardedCheck):
     """Compares samples of the gradients in step(). Under DDP they are equal by then."""
 
     def __init__(self, member: Member, tensors: ModelTensors) -> None:
@@ -21,12 +22,17 @@ class GroupGradients(Check):
         if not self._left or site.any(push.null):
             return
         self._left -= 1
-        first, *others = site.all(outline_of(p.grad for p in self._tensors.parameters if p.grad is not None))
-        if site.me == 0 and any(outlines_differ(first, other) for other in others):
+        outlines = site.all(guarded(outline_of)(p.grad for p in self._tensors.parameters if p.grad is not None))
+        if site.me == 0 and None not in outlines:
+            self._compare(*outlines)
+
+    @guarded
+    def _compare(self, first: Outline, *others: Outline) -> None:
+        if any(outlines_differ(first, other) for other in others):
             self._member.warn(
                 "job %r: the %d processes of the group have different gradients in step(), and the job trains only "
                 "with those of the first, even if the optimizer averages them: keep the model in "
                 "DistributedDataParallel, or average the gradients before step()",
                 self._member.job,
-                site.size,
+                self._member.site.size,
             )

@@ -9,7 +9,23 @@ from ..._loop.member import Member
 from ..._loop.rates import Rates
 from ..._loop.tensors import ModelTensors
 from ...seeds import Draws, generators
-from .check import Check
+from .check import Check, UnguardedCheck
+
+
+class EvaluatedWeights(UnguardedCheck):
+    """Warns of a step() while the model has the weights that `Optimizer.eval` put there."""
+
+    def __init__(self, member: Member, tensors: ModelTensors) -> None:
+        self._member = member
+        self._tensors = tensors
+
+    def computed(self, follows: bool) -> None:
+        if self._tensors.evaluated and not self._tensors.match_work():
+            self._member.warn(
+                "job %r: step() after opt.eval() pushes a gradient at the evaluated weights, "
+                "not at the trained ones: call opt.train() before the forward pass",
+                self._member.job,
+            )
 
 
 class Habits(Check):
@@ -23,12 +39,6 @@ class Habits(Check):
     def computed(self, follows: bool) -> None:
         warn = self._member.warn
         job = self._member.job
-        if self._tensors.evaluated and not self._tensors.match_work():
-            warn(
-                "job %r: step() after opt.eval() pushes a gradient at the evaluated weights, "
-                "not at the trained ones: call opt.train() before the forward pass",
-                job,
-            )
         thawed = [n for n, p in self._tensors.frozen.items() if p.grad is not None]
         if thawed:
             warn(

@@ -5,6 +5,7 @@ from typing import Callable
 
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.quantized import checksum, is_plain
 from ..._loop.tensors import ModelTensors
@@ -40,13 +41,14 @@ class ConstantBase(Check):
         self._member = member
         self._tensors = tensors
         base = tensors.base()
-        self._seen = {name: _Seen(t, member.base_checksums[name]) for name, t in base.items()}
+        own = member.base_checksums
+        self._seen = guarded(lambda: {name: _Seen(t, own[name]) for name, t in base.items()}, otherwise={})()
         self._samples = Samples(base)  # They show writes through `.data`, which torch does not count.
         # Checksums become rare if the loop keeps writing the same values, as DDP's broadcast of buffers does.
         self._next_look = 0
         self._pause = 1
-        for theirs in member.site.all(member.base_checksums) if base else ():
-            if name := next((name for name in base if theirs.get(name) != self._seen[name].crc), None):
+        for theirs in member.site.all(own) if base else ():
+            if name := next((name for name in base if theirs.get(name) != own[name]), None):
                 self._warn(f"the processes of this group have different values in the buffer {name}")
 
     def sending(self) -> None:
@@ -104,6 +106,7 @@ def _is_wide_integer(t: torch.Tensor) -> bool:
     return t.element_size() >= 4 and not (t.is_floating_point() or t.is_complex())
 
 
+@guarded
 def warn_of_large_integers(job: str, buffers: Named, warn: Callable[..., None]) -> bool:
     """Warns if a buffer has an integer that float32 cannot hold, and reports whether one has."""
     wide = {name: local(t) for name, t in buffers.items() if _is_wide_integer(t)}

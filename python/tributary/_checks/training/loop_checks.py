@@ -2,6 +2,7 @@
 
 from typing import Callable
 
+from ..._base.guard import guarded
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.notes import Notes
@@ -9,14 +10,14 @@ from ..._loop.rates import Rates
 from ..._loop.tensors import ModelTensors
 from .backward_steps import BackwardSteps
 from .changes import Changes
-from .check import Check
+from .check import Check, UnguardedCheck
 from .coarse_state import CoarseState
 from .conversions import Conversions
 from .drill import Drill
 from .evaluation_waits import EvaluationWaits
 from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
-from .habits import Habits, UnseededUnits
+from .habits import EvaluatedWeights, Habits, UnseededUnits
 from .integers import ConstantBase, LargeIntegers
 from .late import LateGradients
 from .mixing import Mixing
@@ -45,9 +46,10 @@ class LoopChecks(Check):
             EarlierStart(member, description, tensors),
             SharedGPU(member),
             self.backward_steps,
+            EvaluatedWeights(member, tensors),
             Habits(member, tensors, rates),
             self.unseeded,
-            GradientCheck(member, tensors.named_parameters),
+            _made(GradientCheck, member, tensors.named_parameters),
             GroupGradients(member, tensors),
             Overflows(member),
             self.drill,
@@ -55,12 +57,12 @@ class LoopChecks(Check):
             self.streams,
             Changes(member, tensors),
             ConstantBase(member, tensors),
-            LargeIntegers(member, tensors),
+            _made(LargeIntegers, member, tensors),
             Conversions(member, tensors.named_parameters),
             OtherWorkers(member, notes),
-            Mixing(member, tensors, description.options["settings"]),
-            Outsiders(member, tensors.all),
-            LateGradients(member, description, tensors.all),
+            _made(Mixing, member, tensors, description.options["settings"]),
+            _made(Outsiders, member, tensors.all),
+            _made(LateGradients, member, description, tensors.all),
             self.recipe,
             self.waits,
         ]
@@ -68,9 +70,15 @@ class LoopChecks(Check):
             setattr(self, event, _to_all(self._checks, event))
 
 
+def _made(kind: Callable[..., Check], *arguments: object) -> Check:
+    """Returns a check that never communicates, or one that does nothing if its constructor fails."""
+    return guarded(kind, otherwise=Check())(*arguments)
+
+
 def _to_all(checks: list[Check], event: str) -> Callable[..., None]:
     """Returns a function that calls the checks which override an event, in their order."""
-    methods = [getattr(check, event) for check in checks if getattr(type(check), event) is not getattr(Check, event)]
+    own = [(c, getattr(c, event)) for c in checks if getattr(type(c), event) is not getattr(Check, event)]
+    methods = [method if isinstance(check, UnguardedCheck) else guarded(method) for check, method in own]
 
     def call(*arguments: object) -> None:
         for method in methods:

@@ -9,6 +9,7 @@ from typing import Any, Iterable, Optional
 
 import torch
 
+from ..._base.guard import guarded
 from ..._loop.member import Member
 from .check import Check
 
@@ -97,9 +98,14 @@ _is_compiling = getattr(getattr(torch, "compiler", None), "is_compiling", bool)
 def _after_step(optimizer: torch.optim.Optimizer, *_: Any) -> None:
     if _is_compiling() or type(optimizer).__module__.startswith("tributary."):
         return
+    _note_step(optimizer)
+
+
+@guarded
+def _note_step(optimizer: torch.optim.Optimizer) -> None:
     jobs = [job for job in _thread.jobs if job.trains]
     watching = [job for job in jobs if job.watches]
-    if not watching or _is_ours(sys._getframe(1)):
+    if not watching or _is_ours(sys._getframe()):
         return
     moved = (p for group in optimizer.param_groups if not _has_no_rate(group) for p in group["params"])
     changed = [p for p in moved if p.grad is not None and not any(job.has(p) for job in jobs)]

@@ -12,6 +12,7 @@ import pathlib
 import struct
 
 from ..._base import run_folder
+from ..._base.guard import guarded
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..checksums import checksum_of
@@ -58,18 +59,18 @@ class RepeatCheck(Check):
         self._noted: dict[str, int] = {}  # the last turn in which each source has yielded a batch
         self._paths: dict[tuple[str, int], str] = {}  # by source and rank
         if untrained and member.session is not None:
-            with contextlib.suppress(OSError, ValueError):
-                self._compare_untrained(untrained)
+            guarded(self._compare_untrained)(untrained)
 
     def _compare_untrained(self, digests: dict[str, str]) -> None:
         path = run_folder.path_of("untrained", self._job, os.environ.get("TRIBUTARY_LOCAL_RANK"))
         if path is None:
             return
         file = pathlib.Path(path)
-        if not file.exists():
-            file.write_text(json.dumps(digests))
-            return
-        before = json.loads(file.read_text())
+        before = {}
+        with contextlib.suppress(OSError, ValueError):  # The disk may be full, or have been so.
+            if not file.exists():
+                file.write_text(json.dumps(digests))
+            before = json.loads(file.read_text())
         for what in (what for what, digest in digests.items() if before.get(what, digest) != digest):
             if "TRIBUTARY_RUN_RESTARTED" in os.environ:
                 self._member.warn.in_launch(
@@ -89,7 +90,7 @@ class RepeatCheck(Check):
         self._noted[source] = due.turn
         try:
             differs = self._exchange(source, checksum_of(batch))
-        except Exception:  # A batch may have any class, and a disk may be full. Neither may end the training.
+        except OSError:  # The disk may be full.
             log.debug("job %r: a batch is not checked", self._member.job, exc_info=True)
             return
         if differs:

@@ -16,4 +16,5 @@ def digests_of(description: JobDescription, site: AnySite) -> dict[str, str]:
     known = {id(t) for t in (*roles.buffers.values(), *roles.kept.values())}
     buffers = description.model.named_buffers()
     unsaved = {own_name(name): t for name, t in buffers if id(t) not in known and can_sample(t) and t.numel()}
-    return {what: digest(tensors, site) for what, tensors in ((FROZEN, roles.kept), (UNSAVED, unsaved)) if tensors}
+    digests = {what: digest(tensors, site) for what, tensors in ((FROZEN, roles.kept), (UNSAVED, unsaved)) if tensors}
+    return {what: text for what, text in digests.items() if text}

@@ -7,17 +7,18 @@ import torch
 
 from ..._base import launchers
 from ..._base.arguments import launcher_workers
+from ..._base.guard import guarded
 from ..._loop.description import JobDescription
 from ..._loop.due import Assignment
 from ..._loop.member import Member
 from ..._loop.notes import Notes
 from ..._loop.tensors import ModelTensors
 from ...ranks import EVERY
-from .check import Check
+from .check import Check, UnguardedCheck
 from .untrained import SEED_ADVICE
 
 
-class EarlierStart(Check):
+class EarlierStart(UnguardedCheck):
     """Warns if an earlier script made the job with other values, and took no step.
 
     Only the process with rank 0 checks this. The others may differ just because they have no common seed.
@@ -51,7 +52,7 @@ class EarlierStart(Check):
             )
 
 
-class OtherWorkers(Check):
+class OtherWorkers(UnguardedCheck):
     """Warns now and then if this worker has other data, frozen layers or processes than the one with rank 0."""
 
     def __init__(self, member: Member, notes: Notes) -> None:
@@ -70,7 +71,7 @@ class OtherWorkers(Check):
     def _compare(self) -> None:
         if 0 in self._due.ranks or self._due.step % EVERY != 1 or self._due.replays:
             return
-        difference = self._member.ask(lambda session: self._notes.common.differs(session, self._due.step))
+        difference = self._member.ask(lambda session: guarded(self._notes.common.differs)(session, self._due.step))
         if difference:
             self._member.warn(
                 "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere%s",
@@ -90,6 +91,7 @@ class SharedGPU(Check):
         warn_of_shared_gpu(self._member.job, devices, self._member.warn)
 
 
+@guarded
 def warn_of_shared_gpu(job: str, devices: Iterable[torch.device], warn: Callable[..., None]) -> None:
     """Warns if a later process of a launcher uses the first of several GPUs, as `"cuda"` makes it do."""
     index = launchers.local_index()

@@ -9,6 +9,7 @@ import types
 import weakref
 from typing import Any, Callable, Optional
 
+from ..._base.guard import guarded
 from ..._base.imports import after_import
 from ..._base.once import WarnOnce
 from ..._base.readers import outer_reader
@@ -104,11 +105,15 @@ class Count:
         if self._name not in vars(instance):
             raise AttributeError(self._name)
         size: int = vars(instance)[self._name]
-        reader = outer_reader(sys._getframe(), FRAMEWORKS, _FORWARDERS)
+        self._note_read(size, sys._getframe())
+        return size
+
+    @guarded
+    def _note_read(self, size: int, frame: types.FrameType) -> None:
+        reader = outer_reader(frame, FRAMEWORKS, _FORWARDERS)
         if not is_library(reader.package):
             names = [self._name, *(name for name in reader.through if not name.startswith("__"))]
             self._watch.note("read", lambda world: world.note_read(names[-1], size))
-        return size
 
 
 accelerate = Watch()
@@ -146,6 +151,7 @@ def watch_frameworks() -> None:
     after_import("accelerate.scheduler", _watch_schedulers)
 
 
+@guarded
 def _watch_count(module: types.ModuleType) -> None:
     name, *classes = _COUNTS[module.__name__]
     for cls in filter(None, (getattr(module, cls, None) for cls in classes)):
@@ -153,6 +159,7 @@ def _watch_count(module: types.ModuleType) -> None:
             setattr(cls, name, Count(name, accelerate if name == "num_processes" else fabric))
 
 
+@guarded
 def _watch_schedulers(module: types.ModuleType) -> None:
     cls = getattr(module, "AcceleratedScheduler", None)
     if cls is None:

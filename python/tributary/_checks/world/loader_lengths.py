@@ -7,6 +7,7 @@ import sys
 import types
 from typing import Any
 
+from ..._base.guard import guarded
 from ..._base.imports import after_import
 from ..._base.readers import outer_reader
 from ..._base.script_files import PROGRESS_BARS, is_library
@@ -26,12 +27,17 @@ def _install(module: types.ModuleType) -> None:
     @functools.wraps(own)
     def __len__(self: Any) -> int:
         length: int = own(self)
-        reader = outer_reader(sys._getframe(), ("tributary", *PROGRESS_BARS), ("__len__",))
-        if not is_library(reader.package):
-            vars(self).setdefault(_READS, {})[reader.place] = length
+        _note_read(self, length, sys._getframe())
         return length
 
     module.DataLoader.__len__ = __len__
+
+
+@guarded
+def _note_read(loader: object, length: int, frame: types.FrameType) -> None:
+    reader = outer_reader(frame, ("tributary", *PROGRESS_BARS), ("__len__",))
+    if not is_library(reader.package):
+        vars(loader).setdefault(_READS, {})[reader.place] = length
 
 
 def take_reads(loader: object) -> dict[tuple[str, int], int]:

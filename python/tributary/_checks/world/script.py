@@ -7,6 +7,7 @@ from typing import Iterable, Optional
 import torch
 
 from ..._base import script_files
+from ..._base.guard import guarded
 from ..._launch import lengths
 from ..._loop.given_loader import Source
 from ..._loop.member import Member
@@ -17,6 +18,7 @@ from .loader_lengths import take_reads
 log = logging.getLogger("tributary")
 
 
+@guarded
 def check_script(member: Member, model: torch.nn.Module) -> None:
     """Warns of reads of the world size and of collectives in a job of several ranks.
 
@@ -67,13 +69,17 @@ def listed(*kinds: Iterable[Place]) -> str:
 class LengthCheck:
     """Warns if the script takes the length of its DataLoader for that of a rank's epoch."""
 
+    _loader: Optional[object] = None  # while a warning may still come
+
+    @guarded
     def __init__(self, member: Member, source: Source) -> None:
         self._member = member
         speaks = member.due.step == 0 and member.due.leads and member.session is not None
-        self._loader: Optional[object] = source.loader if speaks else None
         whole = -(-len(source.dataset) // source.size) if source.sampler is None else len(source.sampler)
         self._batches = -(-whole // member.world_size)
+        self._loader = source.loader if speaks else None
 
+    @guarded
     def __call__(self) -> None:
         """Looks at the script's reads so far. A loader calls it after each unit."""
         if self._loader is None:
