@@ -1,5 +1,6 @@
 """Small trainings with the main features. Each takes a device, and returns numbers that test_device.py compares with the CPU's."""
 
+import contextlib
 import itertools
 import tempfile
 
@@ -8,6 +9,8 @@ from torch import nn
 from torch.nn import functional
 
 import tributary
+from evaluating import comparing_first, meet
+from tensor_kinds import KINDS, Adapted, Flattened, codes
 
 X = torch.randn(64, 8, generator=torch.Generator().manual_seed(0))
 Y = (X[:, :3].sum(1) > 0).long()
@@ -119,6 +122,22 @@ def half_precision_with_a_scaler(device):
 
 
 @case
+def quantized_base(device):
+    """One base is a tensor subclass, as those of torchao are. The other has integer buffers, as those of GPTQ do."""
+    scale = torch.full((8, 1), 0.125).to(device)
+    model = nn.Sequential(Adapted(KINDS["wrapper"]), Adapted((torch.clone, lambda t: t.float() / 8), as_buffer=True))
+    model[0].adapter.to(device)
+    model[0].base.weight = nn.Parameter(Flattened(codes(0).to(device), scale), requires_grad=False)
+    model[1].to(device)
+    opt = wrap(model)
+    for x, y in opt.loader(DATA, 8, seed=0):
+        opt.zero_grad()
+        functional.cross_entropy(model(x.to(device)), y.to(device)).backward()
+        opt.step()
+    return [x for layer in model for x in values(layer.adapter)]
+
+
+@case
 def stored_average(device):
     model, average = network(device), network(device)
     train(model, wrap(model, store=average), after=lambda: average[0].weight.data.lerp_(model[0].weight.data, 0.5))
@@ -226,6 +245,28 @@ def clients_in_processes(device, processes):
     with tempfile.TemporaryDirectory() as folder:
         result = tributary.simulate(client, dir=folder, processes=processes, federated={"clients": 4, "rounds": 3})
     return [x for array in result.arrays for x in array.flatten().tolist()]
+
+
+def divided_evaluation(device, index, job):
+    """Runs in two processes. Returns the mean loss, and the indexes of the processes whose results it has.
+
+    The second process sums a product in two halves, as another kernel would, and its losses are off by a 16-bit rounding.
+    """
+    def evaluate(batch):
+        number, x, y = batch
+        if number:  # Neither process may finish before the other has begun.
+            meet(job, 2)
+        halves = zip(x.to(device).chunk(1 + index, 1), model[0].weight.chunk(1 + index, 1))
+        logits = model[1:](sum(functional.linear(*half) for half in halves))
+        loss = functional.cross_entropy(logits, y.to(device))
+        return loss * (1 + index * 2**-10), logits.argmax(1), float(index if number else 0)
+
+    model = network(device)
+    with contextlib.closing(tributary.wrap(model, adam(model), job, steps=2, ranks=2, settings={"workers": 2})) as opt:
+        train(model, opt)
+        with comparing_first(), torch.autocast("cpu", enabled=device == "cpu"):  # On a GPU, even float32 is allowed to differ.
+            losses, _, indexes = zip(*opt.map(evaluate, [(i, X[i::8], Y[i::8]) for i in range(8)]))
+    return float(sum(losses)) / 8, set(indexes[1:])
 
 
 def draws_of_closures(device, **connection):

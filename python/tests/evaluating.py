@@ -7,11 +7,13 @@ import os
 import pathlib
 import signal
 import sys
+from unittest import mock
 
 import torch
 
 import tributary
 from cluster import until
+from tributary._evaluation.sharing import Sharing
 
 RANKS, STEPS, BATCH, BATCHES = 4, 4, 4, 13
 
@@ -33,6 +35,19 @@ def meet(name, count):
     """Waits until so many processes have come here."""
     append(f"met-{name}", os.getpid())
     until(lambda: len(set(lines(f"met-{name}"))) >= count)
+
+
+def comparing_first():
+    """Within the block, a caller plans no batch before it has compared its batch 0 with that of another one."""
+    advance = Sharing._advance
+
+    def compare_and_advance(sharing):
+        while all(peer.agrees is None for peer in sharing.caller._peers.values()):
+            sharing._post()
+            sharing._listen(wait=True)
+        return advance(sharing)
+
+    return mock.patch.object(Sharing, "_advance", compare_and_advance)
 
 
 def examples(seed):

@@ -7,10 +7,12 @@ of gpus.py, on which torch turns autocast and the scaler off.
 import contextlib
 import gc
 import importlib.util
+import multiprocessing
 import os
 import platform
 import statistics
 import sys
+import tempfile
 import time
 import unittest
 import weakref
@@ -20,8 +22,9 @@ import torch
 
 import device_cases as cases
 import tributary
-from cluster import Cluster, long
+from cluster import HANG_SECONDS, Cluster, long
 from gpus import GPUs
+from tributary._evaluation import board, caller
 from tributary._federated.client_calls import SecretSeed
 from unpacked import unpacked
 
@@ -39,6 +42,14 @@ def long_as_module(test):
 def own_cluster():
     with contextlib.closing(Cluster()) as cluster, mock.patch.dict(os.environ, TRIBUTARY_NATS=cluster.nats):
         yield
+
+
+def evaluate_in(folder, device, index, job):
+    """Runs in a process of its own. Without a device, it takes a simulated GPU."""
+    os.chdir(folder)
+    caller.PATIENCE, board.OPENING = HANG_SECONDS, 1000 * HANG_SECONDS
+    with contextlib.nullcontext() if device else GPUs().installed():
+        return cases.divided_evaluation(device or f"cuda:{index}", index, job)
 
 
 class Device(unittest.TestCase):
@@ -95,6 +106,19 @@ class Device(unittest.TestCase):
         gap = float((got - want).abs().max())
         print(f"clients in two processes: {gap:.1e} from the CPU", flush=True)
         self.assertLess(gap, TOLERANCE)
+
+    def test_two_processes_divide_an_evaluation(self):
+        def run(device, job):
+            # CUDA cannot be used after a fork. Two tasks get two processes, because each waits for the other.
+            with tempfile.TemporaryDirectory() as folder, multiprocessing.get_context("spawn" if self.real else "fork").Pool(2) as pool:
+                return pool.starmap_async(evaluate_in, [(folder, device, index, job) for index in (0, 1)], 1).get(HANG_SECONDS)
+
+        cases.adam(cases.network("cpu"))  # The forked processes then have the imports of torch's first optimizer.
+        (want, _), _ = run("cpu", "evaluation-on-cpu")
+        for loss, indexes in run(self.real, "evaluation-on-device"):
+            print(f"divided evaluation: {abs(loss - want):.1e} from the CPU", flush=True)
+            self.assertEqual(indexes, {0, 1})
+            self.assertLess(abs(loss - want), HALF_TOLERANCE)
 
     def test_a_finished_job_frees_its_model_without_a_collection(self):
         def run(device):

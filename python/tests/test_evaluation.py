@@ -1,6 +1,7 @@
 """Processes divide the batches of an evaluation, and get the results of one process."""
 
 import collections
+import contextlib
 import copy
 import functools
 import gc
@@ -24,10 +25,11 @@ import torch
 import evaluating
 import tributary
 from cluster import HANG_SECONDS, Cluster, long, progress_in_log, until
-from evaluating import BATCHES, Network, append, arguments, digest, examples, lines, loader, meet, metrics_in
+from evaluating import BATCHES, Network, append, arguments, comparing_first, digest, examples, lines, loader, meet, metrics_in
+from tensor_kinds import KINDS, Adapted
 from test_creds import SecureCluster
 from tributary._checks.training import evaluation_waits
-from tributary._evaluation import board, caller, effects, reach, results, sharing
+from tributary._evaluation import board, caller, effects, inputs, reach, results, sharing
 
 needs_transformers = unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
 needs_lightning = unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")
@@ -139,6 +141,36 @@ class OwnLoop(SameBits, Forked):
                 self.assertEqual(opt.map(str, [1, 2, 3]), ["1", "2", "3"])
 
         self.assertIn("another result for its first batch", (self.fork(2, script) / "log").read_text())
+
+    def test_rounding_under_autocast_is_allowed_only_for_the_same_inputs(self):
+        def script(index, **options):
+            net = Network()
+            opt, unnamed = finished(net, **options), copy.deepcopy(net)
+            quantized, average = Adapted(KINDS["wrapper"]), {"weight": torch.ones(8, 6)}
+            batches = [types.SimpleNamespace(number=i, x=torch.ones(1000)) for i in range(9)]
+
+            def is_divided(name, autocast=True, model=None):
+                def function(batch):
+                    if batch.number:
+                        meet(name, 2)
+                    with torch.autocast("cpu", enabled=autocast):
+                        unnamed.eval(), average.get("weight")
+                        return 1 + index / 1000, torch.tensor([index * 5, 1, 2, 3]), 40 + index
+
+                with contextlib.nullcontext() if name == "scale" else comparing_first():  # Other scales give another topic.
+                    return len({loss for loss, _, _ in opt.map(function, batches, model=model)}) > 1
+
+            self.assertTrue(is_divided("same"))
+            self.assertFalse(is_divided("float32", autocast=False))
+            changed = {"scale": quantized.base.weight.scale, "module": unnamed.layers[0].bias.data, "copy": average["weight"], "data": batches[0].x}
+            for name, t in changed.items():
+                before = t.clone()
+                t[1] += index / 1000
+                self.assertFalse(is_divided(name, model=quantized), name)
+                t.copy_(before)
+            self.assertTrue(is_divided("quantized", model=quantized))
+
+        self.fork(2, script)
 
     def test_random_numbers_follow_the_batch(self):
         def noisy(rows):
@@ -546,6 +578,36 @@ class Parts(unittest.TestCase):
             (False, ["a"], ["b"]),
         ):
             self.assertEqual(results.Sketch(a).agrees(results.Sketch(b).data), agrees, (a, b))
+
+    def test_sketches_of_low_precision(self):
+        random = torch.Generator().manual_seed(0)
+        x, noise, classes = *torch.randn(2, 640, 10, generator=random), torch.randint(10, (640,), generator=random)
+        few, many = (classes + 3 * (torch.rand(640, generator=random) < share) for share in (0.02, 0.3))
+        for agrees, a, b in (
+            (True, x, x + noise / 50),
+            (True, 1.0, 1.005),
+            (True, [classes, classes > 4, classes.tolist()], [few, few > 4, few.tolist()]),
+            (True, {"correct": 3, "counts": np.array([2, 5])}, {"correct": 4, "counts": np.array([3, 4])}),
+            (False, x, x.roll(1, 1)),
+            (False, 1.0, 1.05),
+            (False, classes, many),
+            (False, classes > 4, classes <= 4),
+            (False, (3, 8), (6, 8)),
+            (False, ["a"], ["b"]),
+        ):
+            self.assertEqual(results.Sketch(a, "inputs").agrees(results.Sketch(b, "inputs").data), agrees, (a, b))
+            self.assertFalse(results.Sketch(a).agrees(results.Sketch(b).data), (a, b))
+            self.assertFalse(results.Sketch(a, "inputs").agrees(results.Sketch(a, "other inputs").data))
+
+    def test_the_checksum_of_a_batch_covers_every_value(self):
+        def batch(text="a", pixel=0.0, label=0):
+            image = torch.zeros(3, 64, 64).bfloat16()
+            image[1, 7, 9] = pixel
+            return {"texts": ["a"] * 99 + [text], "graph": types.SimpleNamespace(image=image, labels=np.arange(500) == label)}
+
+        self.assertEqual(inputs.checksum_of_batch(batch()), inputs.checksum_of_batch(dict(reversed(batch().items()))))
+        self.assertEqual(len({inputs.checksum_of_batch(x) for x in (batch(), batch(text="b"), batch(pixel=1e-9), batch(label=1))}), 4)
+        self.assertIsNone(inputs.checksum_of_batch([batch(), iter(x for x in ())]))
 
     def test_damaged_results_raise_one_error(self):
         draw, sound = random.Random(0), results.encode(({"x": torch.ones(2)}, []))

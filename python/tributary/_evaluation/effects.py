@@ -179,6 +179,8 @@ class _Search:
         self.variables: dict[tuple, tuple[Path, Variable]] = {}  # by place
         self.tensors: list[tuple[Path, torch.Tensor]] = []
         self.data_tensors: list[tuple[Path, torch.Tensor]] = []
+        self.modules: list[torch.nn.Module] = []
+        self.loose: list[torch.Tensor] = []
         self._reach = Reach()
         self._seen = set(map(id, ignored))
         self._attributes: collections.deque = collections.deque(((name,), x) for name, x in roots.items())
@@ -195,6 +197,10 @@ class _Search:
         if id(x) in self._seen or issubclass(kind, torch.utils.data.Dataset):
             return
         self._seen.add(id(x))
+        if issubclass(kind, torch.nn.Module):
+            self.modules.append(x)
+        elif issubclass(kind, torch.Tensor) and CODE in path and "_buffers" not in path:
+            self.loose.append(x)
         if kind is np.ndarray and x.flags.writeable:
             with contextlib.suppress(TypeError, ValueError):  # Torch lacks some of numpy's types and layouts.
                 self._add_tensor(path, torch.from_numpy(x))
@@ -232,10 +238,17 @@ class _Search:
 
 
 class Snapshot:
-    """The state of some objects: their attributes at any depth, and what the script's code among those reaches."""
+    """The state of some objects: their attributes at any depth, and what the script's code among those reaches.
+
+    Attributes:
+        modules: The torch modules among them.
+        loose: The tensors that only the script's code reaches, except for buffers.
+    """
 
     def __init__(self, roots: dict[str, Any], ignored: Iterable[object] = ()) -> None:
         found = _Search(roots, ignored)
+        self.modules = found.modules
+        self.loose = found.loose
         self._containers = _Containers(found.containers)
         self._variables = list(found.variables.values())
         self._tensors = _Tensors(found.tensors)

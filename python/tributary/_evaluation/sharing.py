@@ -7,7 +7,7 @@ from typing import Callable
 from .._base.watchdog import say_waiting
 from .board import Board
 from .caller import Caller, batches_in
-from .results import Sketch, encode
+from .results import encode
 from .undivided import Undivided
 from .work import Work
 
@@ -51,7 +51,7 @@ class Sharing:
                 "reduce each batch's result, as a Trainer's preprocess_logits_for_metrics does"
             )
         self.caller.lingers = size > BROADCAST
-        self._sketch = Sketch(result)
+        self._sketch = self._work.sketch(result)
         self._computed(0, self._sketch.data)
         return data
 

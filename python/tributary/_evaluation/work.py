@@ -8,17 +8,18 @@ import itertools
 from typing import Any, Callable, Iterator, Optional, Sequence
 
 import torch
-from torch.nn.parameter import UninitializedBuffer, UninitializedParameter
 
+from .._base.inner_tensors import inner_tensors
 from .._checks.checksums import checksum_of, checksum_of_whole
 from ..seeds import generators, seed_all, seed_of
 from . import reader, results
+from .autocast import AutocastWatch
 from .draws import OwnGenerators, States, global_states
 from .effects import CODE, Appended, Snapshot, append, forward_hook_of_script, name_of
+from .inputs import checksum_of_batch, checksums_of_copies, checksums_of_modules, own_weights
 from .reach import Reach
 from .undivided import Undivided
 
-LAZY = (UninitializedBuffer, UninitializedParameter)
 ASK = "to divide it anyway, set trainer.divide_evaluation = True"
 OWN_GENERATOR = "it draws from a generator of its own: draw from the global one of torch, numpy or random"
 
@@ -44,16 +45,8 @@ def digest(*parts: object) -> str:
 
 
 def _weights_of(model: torch.nn.Module) -> list[torch.Tensor]:
-    """Returns the dense parameters and buffers, without caches, which may differ between processes."""
-    buffers = (
-        t
-        for m in model.modules()
-        for name, t in m.named_buffers(recurse=False)
-        if name not in m._non_persistent_buffers_set
-    )
-    tensors = (t.data for t in (*model.parameters(), *buffers) if not isinstance(t, LAZY))
-    dense = (t for t in tensors if type(t) is torch.Tensor and t.layout == torch.strided)
-    return [t for t in dense if not t.is_meta and not t.is_quantized]
+    """Returns the tensors that hold the values of the parameters and saved buffers, also of quantized ones."""
+    return [inner for module in model.modules() for t in own_weights(module) for inner in inner_tensors(t)]
 
 
 @contextlib.contextmanager
@@ -85,6 +78,7 @@ class Work:
         self.count = 0
         self.dropped = ""
         self._weights = _weights_of(evaluation.model)
+        self._autocast = AutocastWatch()
         self._generators = generators({t.device for t in self._weights})
         self._global = global_states(self._generators)
         self._of_data = OwnGenerators(loader.collate_fn, loader.dataset, loader.batch_sampler)
@@ -112,6 +106,7 @@ class Work:
         self.count = len(order)
         self._reader.begin(order, self._seed)
         self._first = self._read(1)
+        self._first_checksum = checksum_of_batch(self._first)  # The function may change the batch.
         with _inspecting():
             self._of_model = OwnGenerators(evaluation.model, evaluation.function)
             sums = [checksum_of_whole(t) for t in self._weights]
@@ -123,9 +118,25 @@ class Work:
         self._first = None
         seed_all(seed_of("evaluation", self._seed, batch), self._generators)
         seeded = States(()) if self._evaluation.asked else global_states(self._generators)
-        result = self._evaluation.function(batch, data)
+        with contextlib.nullcontext() if batch else self._autocast.watching():
+            result = self._evaluation.function(batch, data)
         self._check_draws(seeded.have_changed(), self._of_model.have_changed())
         return result, self._take_effects(batch)
+
+    @_inspecting()
+    def sketch(self, result: Any) -> results.Sketch:
+        """Returns the sketch of the result of batch 0.
+
+        Under autocast or on a GPU, the results of equal inputs differ, so they cannot show slightly different inputs.
+        The sketch then has a digest of the whole batch, and of all weights that the function reaches.
+        """
+        modules = [self._evaluation.model, *self._settled.modules]
+        on_gpu = any(t.device.type != "cpu" for module in modules for t in own_weights(module))
+        weights = checksums_of_modules(modules) if on_gpu or self._autocast.seen else None
+        if weights is None or self._first_checksum is None:
+            return results.Sketch(result)
+        copies = checksums_of_copies(self._initial.loose, modules)
+        return results.Sketch(result, inputs=digest(self._first_checksum, weights, copies))
 
     def _read(self, plan: int) -> Any:
         read = self._reader.read(plan)
