@@ -26,8 +26,10 @@ jobs:
       - name: Install the newest releases
         run: |
           pip install --no-cache-dir --upgrade torch numpy transformers accelerate datasets pytorch-lightning \
-            pyarrow cloudpickle distributed rich mypy
+            pyarrow cloudpickle distributed rich mypy pytest bitsandbytes torchao peft
           pip list
+      # Without these modules, test_quantization_libraries.py would skip itself.
+      - run: python -c "import bitsandbytes, torchao, peft"
       - run: make test-python-current CURRENT_PYTHON=python
       - name: Compare further seeds with DDP
         run: TRIBUTARY_LONG=1 python python/tests/run.py --only-long test_conformance
