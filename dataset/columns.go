@@ -349,9 +349,16 @@ func (v *survey) classes(read *verdict) ([]string, error) {
 		return nil, fmt.Errorf("%s has %s different words in %d rows, %w: %s", title, count(n, c.levels == nil), known, errManyWords, advice)
 	}
 	if n < 2 && !v.partial {
-		return nil, fmt.Errorf("%s has one value only: name the column to predict with data.label", title)
+		return nil, oneLabel(title)
 	}
 	return sortLabels(seen, &read.numerals), nil
+}
+
+// ErrOneLabel is part of the error for a table whose rows all have the same label. [Source.SiteSchema] accepts that.
+var ErrOneLabel = errors.New("has one value only")
+
+func oneLabel(title string) error {
+	return fmt.Errorf("%s %w, and a job needs several: add rows with others, or name another column to predict with data.label", title, ErrOneLabel)
 }
 
 // tooManyWords reports whether a label with n different words in the given number of rows cannot be meant as classes.

@@ -50,6 +50,7 @@ func combine(sites []*SiteSchema) (*SiteSchema, error) {
 	counts := &siteCounts{Columns: []columnCounts{labels.counts()}}
 	for _, s := range sites {
 		counts.Rows += s.counts.Rows
+		counts.Sites += max(1, s.counts.Sites)
 		counts.Drop = counts.Drop || s.counts.Drop
 	}
 	schema.Label, schema.Classes, err = labels.label()
@@ -63,7 +64,10 @@ func combine(sites []*SiteSchema) (*SiteSchema, error) {
 		schema.Columns, errs = append(schema.Columns, column), append(errs, err)
 	}
 	counts.sort()
-	return &SiteSchema{Schema: schema, counts: counts}, errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return &SiteSchema{Schema: schema, Warnings: combiningWarnings(sites, labels, features), counts: counts}, nil
 }
 
 // inFixedOrder checks the sites, and sorts them by their content. The sums over them then have one order.

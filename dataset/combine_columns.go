@@ -137,8 +137,11 @@ func (g columnGroup) checkKinds() error {
 	advice := fmt.Sprintf("write it alike in all files, or write all schemas with --ignore %q", a.pattern())
 	if a.At == a.site.Schema.Label.At {
 		advice = "write it alike in all files"
+	} else if words := nonNumbers(slices.Concat(a.Levels, b.Levels)); len(words) > 0 {
+		advice = fmt.Sprintf("write it alike in all files, by replacing %s; or, if every value is a category of its own, write all schemas with --words %q",
+			firstWords(words), a.pattern())
 	} else if a.Levels != nil || b.Levels != nil {
-		advice = fmt.Sprintf("write all schemas with --words %q, or correct the words, such as %s", a.pattern(), list(strayWords(a.Levels, b.Levels), 3))
+		advice = fmt.Sprintf("write all schemas with --words %q, or none of them", a.pattern())
 	}
 	like := func(c siteColumn) string {
 		return g.where(func(other siteColumn) bool { return other.kind() == c.kind() }).paths()
@@ -146,17 +149,23 @@ func (g columnGroup) checkKinds() error {
 	return fmt.Errorf("%s holds %s in %s, and %s in %s: %s", a.title(), a.kind(), like(a), b.kind(), like(b), advice)
 }
 
-// strayWords returns the words in quotes, those first that are no numbers.
-func strayWords(lists ...[]string) []string {
-	var words, numbers []string
-	for _, word := range slices.Concat(lists...) {
-		if _, ok := new(numerals).parse(word, 64); ok {
-			numbers = append(numbers, fmt.Sprintf("%.40q", word))
-		} else {
-			words = append(words, fmt.Sprintf("%.40q", word))
-		}
+// nonNumbers returns the words that are no numbers, with a decimal point or with a decimal comma.
+func nonNumbers(words []string) []string {
+	point, comma := numerals{}, numerals{Notation: Notation{Comma: true}}
+	return slices.DeleteFunc(slices.Clone(words), func(word string) bool {
+		_, withPoint := point.parse(word, 64)
+		_, withComma := comma.parse(word, 64)
+		return withPoint || withComma
+	})
+}
+
+// firstWords lists the first few words in quotes.
+func firstWords(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = fmt.Sprintf("%.40q", word)
 	}
-	return append(words, numbers...)
+	return list(quoted, 3)
 }
 
 // checkMissing returns an error if one site leaves out rows with missing cells, and a site counts such rows.

@@ -223,7 +223,9 @@ func TestSitesThatReadDifferentlyAreRefused(t *testing.T) {
 		{plain, plain, Source{Ignore: []string{"w"}}, `"w" is a feature in north.json, and not in south.json: give it one name in all files, or write the former with --ignore "w"`},
 		{plain, "1,a,0\n2,a,1\n", Source{}, "with a header"},
 		{"1,2,3,0\n2,2,3,1\n", "1,2,0\n2,2,1\n", Source{}, "give all files a header"},
-		{plain, "x,w,y\n1,a,0\n3+,b,1\n", Source{}, `--words "x", or correct the words, such as "3+"`},
+		{plain, "x,w,y\n1,a,0\n3+,b,1\n", Source{}, `: write it alike in all files, by replacing "3+"; or, `},
+		{plain, "x;w;y\n<5;a;0\n9,2;b;1\n10;b;1\n", Source{}, `by replacing "<5"; or, if every value is a category of its own, write all schemas with --words "x"`},
+		{plain, plain, Source{Words: []string{"x"}}, `--words "x", or none of them`},
 		{plain, "x,w,y\n2024-01-01,a,0\n", Source{}, "dates in south.json"},
 		{"x,y\n1 lb,0\n", "x,y\n1 kg,0\n", Source{}, "numbers in kg in south.json"},
 		{"x,y\n1,01\n", "x,y\n1,01\n", Source{Words: []string{"y"}}, `"01" is a word in south.json, and would be none in north.json: write all schemas with --words "y"`},
@@ -249,7 +251,8 @@ func TestEditedAndOlderSchemasAreNotCombined(t *testing.T) {
 	north := writtenSchema(t, dir, "north", "x,w,y\n1,a,0\n2,b,1\n", Source{})
 	edit := func(old, new string) string { return strings.Replace(jsonOf(t, north), old, new, 1) }
 	for text, want := range map[string]string{
-		jsonOf(t, north.Schema):                                         "south.json has no counts of rows, which combining needs: write it again",
+		jsonOf(t, north.Schema): "before, such as --missing or --ignore: tributary data FILE --label y -o south.json",
+		`{"format":"csv","cells":2,"label":{"at":1},"classes":["0","1"],"columns":[{"min":0,"max":1}]}`: "FILE --label 2 -o",
 		edit(`["a","b"]`, `["a"]`):                                      `means of column "w" do not fit`,
 		edit(`"rows":2`, `"rows":1`):                                    "do not fit",
 		edit(`"at":0,"values"`, `"at":7,"no"`):                          `column "x" do not fit`,

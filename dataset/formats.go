@@ -50,7 +50,7 @@ func (s *Source) sheet() sheetChoice {
 	if s.Name == "" {
 		return sheetChoice{}
 	}
-	return sheetChoice{name: s.Sheet, setting: "data.sheet (for tributary data: --sheet)"}
+	return sheetChoice{name: s.Sheet, setting: "data.sheet"}
 }
 
 // openDataFile tells the format of a data frame from its content.

@@ -126,7 +126,7 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 	case amounts.kind == word:
 		return nil, fmt.Errorf("%s does not hold numbers in one unit, which a regression predicts: %s", title, advice)
 	case c.lo == c.hi && !v.partial:
-		return nil, fmt.Errorf("%s has one value only: name the column to predict with data.label", title)
+		return nil, oneLabel(title)
 	}
 	*read = amounts
 	return nil, nil

@@ -8,10 +8,7 @@ import (
 
 // Line is like [Summary.Line] for a schema without its rows.
 func (s *Schema) Line() string {
-	parts := []string{fmt.Sprintf("%d features", s.Dim()), s.RegressionLine()}
-	if !s.Regression {
-		parts[1] = fmt.Sprintf("%s is one of %d classes: %s", s.labelTitle(), len(s.Classes), list(s.Classes, 10))
-	}
+	parts := []string{s.ShapeLine()}
 	if a, b := alike(s.Classes); a != b {
 		parts = append(parts, alikeNote(s.labelTitle(), a, b))
 	}
@@ -21,6 +18,14 @@ func (s *Schema) Line() string {
 		}
 	}
 	return Printable(strings.Join(parts, "; "))
+}
+
+// ShapeLine is the start of [Schema.Line], which has the features and the label.
+func (s *Schema) ShapeLine() string {
+	if s.Regression {
+		return fmt.Sprintf("%d features; %s", s.Dim(), s.RegressionLine())
+	}
+	return Printable(fmt.Sprintf("%d features; %s is one of %d classes: %s", s.Dim(), s.labelTitle(), len(s.Classes), list(s.Classes, 10)))
 }
 
 func (s *Schema) labelTitle() string {

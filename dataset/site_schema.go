@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"reflect"
 	"slices"
+	"strconv"
 )
 
 // SiteSchema is the content of a schema file: a [Schema], and the counts that [CombineSchemas] needs. Jobs read only the
@@ -13,6 +16,8 @@ import (
 type SiteSchema struct {
 	Schema *Schema
 	Path   string // The file that it was read from, for messages.
+	// Warnings has a line for each likely mistake that [CombineSchemas] has found. They are not saved.
+	Warnings []string
 
 	counts *siteCounts // It is nil for libsvm, and in the files of releases up to 0.9.0.
 }
@@ -20,8 +25,9 @@ type SiteSchema struct {
 // siteCounts is the object "counts" of a schema file.
 type siteCounts struct {
 	Rows    int            `json:"rows"`
-	Drop    bool           `json:"drop,omitempty"` // The site leaves out rows with missing cells.
-	Columns []columnCounts `json:"columns"`        // The label, the features and the empty columns.
+	Drop    bool           `json:"drop,omitempty"`  // The site leaves out rows with missing cells.
+	Sites   int            `json:"sites,omitempty"` // The number of sites in a combined schema.
+	Columns []columnCounts `json:"columns"`         // The label, the features and the empty columns.
 }
 
 // columnCounts holds what combining needs to know of a column, beyond its [Column].
@@ -122,8 +128,12 @@ func (s SiteSchema) MarshalJSON() ([]byte, error) {
 // ReadSiteSchema reads a schema file for [CombineSchemas].
 func ReadSiteSchema(path string) (*SiteSchema, error) {
 	text, err := readSchemaText(path)
-	if err != nil {
+	if errors.As(err, new(*fs.PathError)) || errors.Is(err, ErrSchema) {
 		return nil, err
+	}
+	if err != nil || !bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) || !bytes.Contains(text, []byte(`"format"`)) {
+		return nil, fmt.Errorf("%s is not a schema, and only schemas can be combined: if it is a site's table, first write its schema with "+
+			"tributary data %s -o SITE.json and the flags that the other sites used", path, argument(path))
 	}
 	site, err := decodeSiteSchema(text)
 	if err != nil {
@@ -156,6 +166,10 @@ func (s *SiteSchema) Rows() int {
 	return s.counts.Rows
 }
 
+func (s *SiteSchema) equals(other *SiteSchema) bool {
+	return reflect.DeepEqual(s.Schema, other.Schema) && reflect.DeepEqual(s.counts, other.counts)
+}
+
 // Trainable returns an error if the rows that s describes all have one label. Such a schema can only be combined.
 func (s *SiteSchema) Trainable() error {
 	const advice = "so no job can use this schema alone: combine it with those of the other sites, as in tributary data north.json south.json -o schema.json"
@@ -171,22 +185,42 @@ func (s *SiteSchema) Trainable() error {
 
 // check returns an error unless s has counts that fit its schema. A person may have edited the file.
 func (s *SiteSchema) check() error {
-	const again = "write it again at its site with tributary data FILE -o %s, of release 0.10.0 or later"
 	switch {
 	case s.Schema.Format != "csv":
 		return fmt.Errorf("%s describes %s, and only the schemas of tables can be combined: convert the sites' files to CSV", s.Path, s.Schema.Format)
 	case s.counts == nil:
-		return fmt.Errorf("%s has no counts of rows, which combining needs: "+again, s.Path, s.Path)
+		return fmt.Errorf("%s has no counts of rows, which combining needs: %s", s.Path, s.writeAgain())
 	}
 	columns := s.columns()
 	for i, c := range columns {
 		valid := c.counts != nil && c.counts.Values >= 0 && c.counts.Values <= s.counts.Rows && c.At >= 0 && c.At < s.Schema.Cells
 		hasMeans := i == 0 || c.isEmpty() || len(c.Mean) == c.width() && (c.Levels == nil || len(c.Levels) > 0)
 		if !valid || !hasMeans || i == 0 && c.isEmpty() {
-			return fmt.Errorf("%s: the counts or means of %s do not fit the schema: "+again, s.Path, c.title(), s.Path)
+			return fmt.Errorf("%s: the counts or means of %s do not fit the schema: %s", s.Path, c.title(), s.writeAgain())
 		}
 	}
 	return nil
+}
+
+// writeAgain says how the site writes s anew. A schema does not record all the flags that it was written with.
+func (s *SiteSchema) writeAgain() string {
+	flags := fmt.Sprint("--label ", s.Schema.Label.At+1)
+	if name := s.Schema.Label.Name; name != "" {
+		flags = "--label " + argument(name)
+	}
+	if s.Schema.Regression {
+		flags += " --regression"
+	}
+	return fmt.Sprintf("write it again at its site, with release 0.10.0 or later and any other flags that were used before, such as --missing or --ignore: "+
+		"tributary data FILE %s -o %s", flags, argument(s.Path))
+}
+
+// argument returns a name as it is typed on a command line.
+func argument(name string) string {
+	if bareWord.MatchString(name) {
+		return name
+	}
+	return strconv.Quote(name)
 }
 
 // siteColumn is one site's description of a column.

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -44,7 +45,7 @@ func (c *DataCmd) Run() error {
 	if c.Format == "" {
 		var err error
 		if c.Format, err = dataset.Guess(c.File); err != nil {
-			return err
+			return c.wording(nil).err(err)
 		}
 	}
 	source := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing,
@@ -54,16 +55,25 @@ func (c *DataCmd) Run() error {
 	case c.Regression && c.Format != "csv":
 		return fmt.Errorf("--regression is for tables, and %s is %s: convert it to CSV", c.File, c.Format)
 	case c.Split != "":
-		return c.split()
+		return c.wording(nil).err(c.split())
 	case c.Out != "":
 		return c.saveSchema(source)
 	}
+	return c.describe(source)
+}
+
+func (c *DataCmd) describe(source dataset.Source) error {
 	s, err := source.Describe()
+	if errors.Is(err, dataset.ErrOneLabel) {
+		err = errors.Join(err, errors.New("if this is one site's part of the rows, tributary data can still describe it for combining: add -o SITE.json"))
+	}
+	say := c.wording(s)
+	err = say.err(err)
 	if c.JSON {
 		return cmp.Or(err, rundir.WriteJSONLine(os.Stdout, s))
 	}
 	if s.Rows > 0 {
-		if werr := printData(s); werr != nil {
+		if werr := printData(s, say); werr != nil {
 			return werr
 		}
 	}
@@ -75,7 +85,7 @@ const (
 	shownClasses = 20
 )
 
-func printData(s *dataset.Summary) error {
+func printData(s *dataset.Summary, say wording) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "file\t%s: %s, %d rows\n", dataset.Printable(s.Path), s.Format, s.Rows)
 	if s.Separator != "" {
@@ -86,17 +96,17 @@ func printData(s *dataset.Summary) error {
 		fmt.Fprintf(w, "separator\t%s; %s\n", s.Separator, names)
 	}
 	for _, n := range append(s.Decided(), s.Notes...) {
-		fmt.Fprintf(w, "note\t%s\n", dataset.Printable(n))
+		fmt.Fprintf(w, "note\t%s\n", say.text(dataset.Printable(n)))
 	}
 	if s.LabelDoubt != "" {
-		fmt.Fprintf(w, "note\t%s\n", s.LabelDoubt)
+		fmt.Fprintf(w, "note\t%s\n", say.text(s.LabelDoubt))
 	}
 	if s.Features > 0 {
 		fmt.Fprintf(w, "examples\t%d of %d features\n", s.Examples, s.Features)
 		fmt.Fprintf(w, "digest\t%s\n", s.Digest)
 	}
 	if s.Regression != nil {
-		fmt.Fprintf(w, "label\t%s\n", s.RegressionLine())
+		fmt.Fprintf(w, "label\t%s\n", say.text(s.RegressionLine()))
 	} else if s.Features > 0 {
 		fmt.Fprintf(w, "\nCLASS\t%s\tEXAMPLES\n", dataset.Printable(strings.ToUpper(s.Label)))
 		for _, x := range s.Classes[:min(len(s.Classes), shownClasses)] {
@@ -110,7 +120,7 @@ func printData(s *dataset.Summary) error {
 			as := x.Kind
 			switch {
 			case x.Why != "":
-				as += ": " + x.Why
+				as += ": " + say.text(x.Why)
 			case x.Features > 0:
 				as = fmt.Sprintf("words: %d features", x.Features)
 			}

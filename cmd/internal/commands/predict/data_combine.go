@@ -24,6 +24,12 @@ func isSchemaFile(path string) bool {
 	return err == nil
 }
 
+// hasContent reports whether path is a regular file that is not empty.
+func hasContent(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+}
+
 // combine saves the schema that the pooled rows of several sites would have, from the sites' own schemas.
 func (c *DataCmd) combine() error {
 	sites, err := c.readSchemas()
@@ -36,12 +42,15 @@ func (c *DataCmd) combine() error {
 	if c.Out == "" {
 		return fmt.Errorf("%s is a schema, and no table: name a file for the combined schema with -o", c.File)
 	}
+	if c.Out != "-" && hasContent(c.Out) && !isSchemaFile(c.Out) {
+		return fmt.Errorf("%s exists and is not a schema, so it is not replaced: give -o another name, such as schema.json", c.Out)
+	}
 	combined, err := dataset.CombineSchemas(sites...)
 	if err != nil {
 		return err
 	}
-	summary := fmt.Sprintf("%d rows in %d schemas, %s", combined.Rows(), len(sites), combined.Schema.Line())
-	return c.save(combined, summary, combined.Schema.LabelDoubt())
+	summary := fmt.Sprintf("%d rows in %d schemas, %s", combined.Rows(), len(sites), combined.Schema.ShapeLine())
+	return c.save(combined, c.wording(nil).text(summary), combined.Schema.LabelDoubt())
 }
 
 // readSchemas reads the sites' schemas. The error has a line for each file that cannot be used.
@@ -53,10 +62,7 @@ func (c *DataCmd) readSchemas() (sites []*dataset.SiteSchema, err error) {
 			path = os.Stdin.Name()
 		}
 		site, err := dataset.ReadSiteSchema(path)
-		switch {
-		case errors.Is(err, dataset.ErrSchema):
-			err = fmt.Errorf("%w; several files must be schemas, which each site writes with tributary data FILE -o SITE.json", err)
-		case slices.ContainsFunc(files[:i], func(earlier string) bool { return sameFile(earlier, path) }):
+		if slices.ContainsFunc(files[:i], func(earlier string) bool { return sameFile(earlier, path) }) {
 			err = fmt.Errorf("%s is named twice, and its rows would count twice: name each site once", path)
 		}
 		sites, errs = append(sites, site), append(errs, err)

@@ -21,13 +21,14 @@ const schemaFile = "schema.json"
 
 func (c *DataCmd) saveSchema(source dataset.Source) error {
 	site, sum, err := source.SiteSchema()
+	say := c.wording(sum)
 	if err != nil {
-		return err
+		return say.err(err)
 	}
-	return c.save(site, sum.Line(), sum.LabelDoubt)
+	return c.save(site, say.text(sum.Line()), say.text(sum.LabelDoubt))
 }
 
-// save writes a schema to c.Out, and prints its summary, the doubt about its label if there is one, and the next step.
+// save writes a schema to c.Out, and prints its summary, the doubt about its label, other warnings, and the next step.
 func (c *DataCmd) save(site *dataset.SiteSchema, summary, doubt string) error {
 	if err := c.writeSchema(c.Out, site); err != nil {
 		return err
@@ -39,6 +40,9 @@ func (c *DataCmd) save(site *dataset.SiteSchema, summary, doubt string) error {
 	fmt.Fprintln(w, summary)
 	if doubt != "" {
 		fmt.Fprintln(w, "warning:", doubt)
+	}
+	for _, warning := range site.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
 	}
 	untrainable := site.Trainable()
 	if untrainable != nil {
