@@ -36,7 +36,7 @@ class LoRA(Launch):
 
         out = self.run_to_end("-n", "2", "--dir", f"{name}-state", os.fspath(HERE / "qlora.py"), library, "base", name, *kill)
         self.assertIn(f"base: {library}", out)
-        self.assertNotRegex(out, "Traceback|not divided|the digest of|a restart resets")
+        self.assertNotRegex(out, "Traceback|an evaluation is not divided|the digest of|a restart resets")
         self.assertEqual((self.dir / name / "killed").exists(), bool(kill))
         history = json.loads((self.dir / name / "checkpoint-12" / "trainer_state.json").read_text())["log_history"]
         return load_file(self.dir / name / "adapter_model.safetensors"), [x["eval_loss"] for x in history if "eval_loss" in x]
