@@ -78,7 +78,8 @@ def hooks_of_ranks(d, run):
 
 
 def old_weights(d, run):
-    return bool(run.failure) and d.field == ("weights",) and d.place in ("on_optimizer_step", "on_train_batch_end")
+    is_not_asked_yet = d.field == ("stop",) and not d.got  # The script asks to stop by its global_step.
+    return bool(run.failure) and (d.field == ("weights",) or is_not_asked_yet) and d.place in ("on_optimizer_step", "on_train_batch_end")
 
 
 def restarted(d, run):

@@ -289,7 +289,9 @@ class StepEnds:
             trainer._set_step(step - 1)
             self.begin_epoch()
             if obeys:
+                trainer.accelerator.sync_gradients = trainer._count_batches(step - 1) == 1
                 self._event("on_step_begin")
+                trainer.accelerator.sync_gradients = True
         loaded = self._load(job, step, saved)
         epoch = self._epoch
         trainer.control = TrainerControl()
