@@ -132,7 +132,8 @@ def later_launch(d, run):
 
 
 def rolled_back(d, run):
-    return bool(run.failure) and run.failure.how == "rollback" and (d.role, d.kind) == ("survivor", "repeats")
+    is_lost_batch = d.place == "on_train_batch_end" and d.field[:1] in (("best",), ("metrics",), ("counted",), ("epoch",))
+    return bool(run.failure) and run.failure.how == "rollback" and d.role == "survivor" and (d.kind == "repeats" or is_lost_batch)
 
 
 ROWS = [
@@ -149,7 +150,9 @@ ROWS = [
     Row("", repeated_step,
         "A process that takes the lead repeats the last step's logging and save, with `on_log` or `on_save_checkpoint`. "
         "The hooks that begin this step, and with Lightning its batches, then see the new weights and make no update."),
-    Row("", rolled_back, "After a rollback, every process runs the hooks of the repeated steps again."),
+    Row("", rolled_back,
+        "After a rollback, every process runs the hooks of the repeated steps again. The batch that meets the rollback "
+        "ends with the state from before it, and neither logs nor saves."),
     Row("hf", leader_evaluates, "Only the leader evaluates and saves. The others compute some of its batches."),
     Row("hf", exact_losses,
         "`eval_loss` and `train_loss` cover each example and each rank once. DDP pads the evaluation, and may report one "

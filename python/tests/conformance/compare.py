@@ -55,6 +55,11 @@ def _reads(role, want, got):
     return [Difference(role, "reads", got.hook, got.step, *found) for found in unequal(want.reads, got.reads)]
 
 
+def _distance(differences):
+    """Orders the events that one may be compared with. The weights count last, since they tell least about a hook's place."""
+    return sum(d.field != ("weights",) for d in differences), len(differences)
+
+
 def _files(want, got):
     for path in sorted(want.keys() | got.keys()):
         name = "N.ckpt" if path.endswith(".ckpt") else re.sub(r"\d+", "N", os.path.basename(path))
@@ -124,7 +129,7 @@ def against_calm(calm, run):
             yield from (Difference(role, "lacks", *call) for call in (first & second) - own)
         for event in trace:
             alike = [x for x in known[event.hook, event.step] if event.hook != "result" or x.leads == event.leads]
-            yield from min((_reads(role, x, event) for x in alike), key=len, default=[])
+            yield from min((_reads(role, x, event) for x in alike), key=_distance, default=[])
             if event.hook == "result" and not alike:
                 yield Difference(role, "adds", "result", event.step)
     yield from _files(calm.files, _with_later_rows(run.files))
