@@ -63,7 +63,10 @@ long-commands: ## commands, examples, the advice in messages, and the builds for
 	GOOS=darwin GOARCH=arm64 $(PLAIN) build ./...
 	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
 
-long-libraries: ## the packages that no other stage has
+long-libraries: ## the packages that no other stage has, and the loops of other processors
+	@# not from the cache, which does not see a variable that is read before main
+	TRIBUTARY_VEC=portable $(PLAIN) $(TEST) -count=1 ./internal/vec
+	TRIBUTARY_VEC=avx2 $(PLAIN) $(TEST) -count=1 ./internal/vec
 	$(LONG_TEST) $(filter-out $(addprefix tributary/,sim/% worker cluster/% comm comm/% cmd/% examples/% e2e e2e/%),$(PACKAGES))
 
 long-worker: ## every objective on the built-in worker, with planted faults

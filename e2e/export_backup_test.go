@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -176,7 +177,7 @@ func TestBackupFiles(t *testing.T) {
 	refused(rewritten(t, good, func(h *tar.Header) { h.Name = "ads/../shard-0.job" }), `"ads/../shard-0.job" is in its place`)
 	refused(rewritten(t, good, func(h *tar.Header) { h.Typeflag, h.Linkname, h.Size = tar.TypeSymlink, "submitted.json", 0 }), "it is a link")
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range 100 {
+	for i := range tier.Pick(12, 100, 100) {
 		refused(good[:[]int{len(good) - 1 - i/4*128, 1 + random.IntN(len(good)-1)}[min(i%4, 1)]], "truncated")
 	}
 

@@ -20,7 +20,7 @@ var shell = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```$")
 var accuracy = regexp.MustCompile(`(?m)^(test accuracy|worst node) +[\d. ±]+%`)
 
 // firstPages are the pages that run before every change. The others are long tests.
-var firstPages = []string{"README.md", "tutorial.md", "install.md", "operations.md", "machines.md"}
+var firstPages = []string{"README.md", "tutorial.md", "install.md"}
 
 // TestPages runs the commands of each page as a new user would: from top to bottom, in a
 // fresh clone. Blocks marked sh are run, others are not. They must print the accuracies

@@ -107,6 +107,7 @@ class Losses(Machines):
 
 
 class Signals(Machines):
+    @long
     def test_one_after_another(self):
         self.prepare(4)
         a, b, c, d = self.launch_all("--notice", "0s")  # The step waits at the gate.

@@ -82,6 +82,7 @@ class Recovery(Machines):
             self.says(launcher, r"restored at step 10, .* about 1\d steps are repeated")
         self.assertTrue(list(self.dir.glob("m*/runs/fit/cluster/ps-*/fit/left-behind/gen-*-20.shard-*.db")))
 
+    @long
     def test_two_brokers_and_another_lose_power(self):
         lost = self.lose_parts(TWO_BROKERS_AND_ANOTHER)
         self.damage_local_backup(min(set(range(6)) - set(lost)))  # The next machine's file is taken then.

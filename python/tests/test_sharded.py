@@ -106,6 +106,7 @@ class Results(Workers):
         self.assertEqual(tributary.load("ddp", loaded, nats=self.nats), 4)
         self.assert_same(torch.stack([vector(finished), vector(loaded)]), want)
 
+    @long
     @in_group(2)
     def test_evaluated_weights_shadow_store_and_epochs_equal_ddp(self):
         def run(job, parallel, **options):

@@ -137,6 +137,7 @@ class SharedWorker(unittest.TestCase):
     def test_kill_within_a_prefix(self):
         self.check_kill("overlap", 1)
 
+    @long
     def test_two_phases(self):
         self.check_kill("closure", 0)
 
