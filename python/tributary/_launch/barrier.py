@@ -50,6 +50,10 @@ class Barrier:
         else:
             self._file.release()
 
+    def end_grace(self) -> None:
+        """Says that the leading process has appeared, so that a missing lock means that it has ended."""
+        self._expected = 0.0
+
     def wait(self, name: str = "") -> None:
         """Returns when the leading process has passed as many barriers of this name in this step."""
         self._passed[name] += 1
@@ -66,7 +70,7 @@ class Barrier:
                 last = state
                 since = now
             if state:
-                self._expected = 0.0
+                self.end_grace()
                 reached = state["stepping"] or state["passed"].get(name, 0) >= self._passed[name]
                 if (state["step"], reached) >= (self._step, True) or (state["stepping"] and now - since > STALLED):
                     return
