@@ -202,7 +202,7 @@ func (s *SiteSchema) check() error {
 	return nil
 }
 
-// writeAgain says how the site writes s anew. A schema does not record all the flags that it was written with.
+// writeAgain says how the site writes s again. A schema does not record all the flags that it was written with.
 func (s *SiteSchema) writeAgain() string {
 	flags := fmt.Sprint("--label ", s.Schema.Label.At+1)
 	if name := s.Schema.Label.Name; name != "" {
