@@ -10,7 +10,7 @@ from conformance import draw
 from conformance.__main__ import PAGE, page
 from conformance.accepted import is_accepted
 from conformance.cases import Refused, make_runs, unaccepted
-from conformance.compare import against_calm, against_ddp
+from conformance.compare import against_undisturbed, against_ddp
 from conformance.draw import Failure
 from conformance.runs import Event, Run, Runner
 
@@ -46,8 +46,8 @@ class Seeds(unittest.TestCase):
         """The second failure is in the last evaluation, and the best weights are earlier ones."""
         runs = self.check("hf:211", Failure("stay away", "on_evaluate", 2, True), Failure("stay away", "on_evaluate", 6, True),
                           eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, misled=True)
-        self.assertNotIn("on_evaluate changes", runs["calm"].log)
-        self.assertNotIn("does not run", runs["calm"].log)
+        self.assertNotIn("on_evaluate changes", runs["undisturbed"].log)
+        self.assertNotIn("does not run", runs["undisturbed"].log)
 
     def test_trainer_stops_despite_sigterm(self):
         self.check("hf:204", Failure("SIGTERM", "on_evaluate", 2, True), ask="should_training_stop", ask_in="on_evaluate", ask_at=2)
@@ -55,7 +55,7 @@ class Seeds(unittest.TestCase):
     def test_trainer_says_what_it_does_not_honour(self):
         runs = self.check("hf:9", ask="should_epoch_stop", subclass="clipping")
         for text in "should_epoch_stop has no effect", "set should_training_stop", "Clipping._clip_grad_norm does not run":
-            self.assertEqual(runs["calm"].log.count(text), 1, runs["calm"].log)
+            self.assertEqual(runs["undisturbed"].log.count(text), 1, runs["undisturbed"].log)
 
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""
@@ -105,7 +105,7 @@ class Comparison(unittest.TestCase):
     def test_only_a_rollback_repeats_the_end_of_an_epoch(self):
         for how, want in ("kill", {("survivor", "repeats")}), ("rollback", set()):
             run = self.run_of("on_step_end", "on_epoch_end", "on_epoch_end", failure=Failure(how, "on_step_end", 1, True))
-            self.assertEqual(self.kinds(against_calm, run), want)
+            self.assertEqual(self.kinds(against_undisturbed, run), want)
 
     def test_the_manual_has_the_accepted_differences(self):
         self.assertEqual(PAGE.read_text(), page(), "run python -m conformance in python/tests")

@@ -15,10 +15,10 @@ def make_runs(runner, folder, name, failures):
     if ddp.status:
         raise Refused(ddp.log)
     yield "ddp", ddp
-    calm = runner.job(folder / "calm", options)
-    yield "calm", calm
-    for number, failure in enumerate(() if calm.status else failures):
-        failure = failure if isinstance(failure, draw.Failure) else draw.failure(name, failure, calm)
+    undisturbed = runner.job(folder / "undisturbed", options)
+    yield "undisturbed", undisturbed
+    for number, failure in enumerate(() if undisturbed.status else failures):
+        failure = failure if isinstance(failure, draw.Failure) else draw.failure(name, failure, undisturbed)
         yield f"failure-{number}", runner.job(folder / f"failure-{number}", options, failure)
 
 
@@ -27,7 +27,7 @@ def unaccepted(runs):
     found = {}
     for label, run in runs.items():
         if label != "ddp":
-            differences = compare.against_calm(runs["calm"], run) if run.failure else compare.against_ddp(runs["ddp"], run)
+            differences = compare.against_undisturbed(runs["undisturbed"], run) if run.failure else compare.against_ddp(runs["ddp"], run)
             found[label] = [d for d in dict.fromkeys(map(_hashable, differences)) if not is_accepted(d, run)]
     return {label: differences for label, differences in found.items() if differences}
 

@@ -107,16 +107,16 @@ def against_ddp(ddp, run):
     yield from _files(ddp.files, run.files)
 
 
-def against_calm(calm, run):
+def against_undisturbed(undisturbed, run):
     """A process may read what either process has read without the failure. A survivor has each event as often as one of them."""
     yield from _errors(run)
     known = collections.defaultdict(list)
-    for trace in calm.traces.values():
+    for trace in undisturbed.traces.values():
         for event in trace:
             known[event.hook, event.step].append(event)
             if event.hook == "on_train_batch_end":  # After any but its last rank, a process has not counted the step.
                 known[event.hook, event.step - 1].append(event)
-    first, second = (collections.Counter(_calls(trace)) for trace in calm.traces.values())
+    first, second = (collections.Counter(_calls(trace)) for trace in undisturbed.traces.values())
     if not any(event.hook == "result" and event.leads for trace in run.traces.values() for event in trace):
         yield Difference("run", "lacks", "result")
     for number, (name, trace) in enumerate(run.traces.items()):
@@ -132,4 +132,4 @@ def against_calm(calm, run):
             yield from min((_reads(role, x, event) for x in alike), key=_distance, default=[])
             if event.hook == "result" and not alike:
                 yield Difference(role, "adds", "result", event.step)
-    yield from _files(calm.files, _with_later_rows(run.files))
+    yield from _files(undisturbed.files, _with_later_rows(run.files))

@@ -88,11 +88,11 @@ def configuration(name):
     return c
 
 
-def failure(name, number, calm):
+def failure(name, number, undisturbed):
     """Draws a hook of the run without failures and then one of its calls, so that rare hooks are hit as often as others."""
     r = random.Random(f"{name} failure {number}")
     how, leads = r.choice(FAILURES)
-    events = calm.trace_of(leads)
+    events = undisturbed.trace_of(leads)
     hook = r.choice(sorted({event.hook for event in events}))
     event = r.choice([event for event in events if event.hook == hook])
     return Failure(how, hook, event.step, event.leads)
