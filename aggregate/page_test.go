@@ -90,7 +90,7 @@ func TestPage(t *testing.T) {
 
 // The rule on the page about aggregation is the one in own_rule_test.go, which is compiled.
 func TestOwnRule(t *testing.T) {
-	const page = "../docs/reference/extending.md"
+	const page = "../docs/internals/extending.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ import (
 // pages are the documents by path from here.
 func pages(t *testing.T) map[string]string {
 	out := map[string]string{}
-	for _, pattern := range []string{"*.md", "reference/*.md", "research/*.md", "../*.md"} {
+	for _, pattern := range []string{"*.md", "reference/*.md", "research/*.md", "internals/*.md", "../*.md"} {
 		names, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestSubjects(t *testing.T) {
 		strings.Replace(comm.ShardSubject("JOB", 77, "FROM"), "77", "SHARD", 1), comm.WorkerSubject("JOB", "WORKER"), comm.ParamsSubject("JOB"),
 		comm.CoordSubject("JOB", "FROM"), comm.DecisionsSubject("JOB"),
 	} {
-		mustHave(t, "protocol.md", "| `"+s+"` |")
+		mustHave(t, "internals/protocol.md", "| `"+s+"` |")
 	}
 }
 
@@ -181,9 +181,9 @@ func TestKeys(t *testing.T) {
 		`"worker.%s.%s"`: "worker.JOB.WORKER", `"history." + job`: "history.JOB",
 	} {
 		if !strings.Contains(keys, form) {
-			t.Errorf("cluster/internal/store/keys.go no longer has %s; docs/protocol.md must follow", form)
+			t.Errorf("cluster/internal/store/keys.go no longer has %s; docs/internals/protocol.md must follow", form)
 		}
-		mustHave(t, "protocol.md", "| `"+doc+"` |")
+		mustHave(t, "internals/protocol.md", "| `"+doc+"` |")
 	}
 }
 
@@ -193,7 +193,7 @@ func TestEndpoints(t *testing.T) {
 		t.Fatalf("found the endpoints %q", found)
 	}
 	for _, m := range found {
-		mustHave(t, "protocol.md", "| `"+m[1]+"` |")
+		mustHave(t, "internals/protocol.md", "| `"+m[1]+"` |")
 	}
 }
 
@@ -203,7 +203,7 @@ func TestDecisions(t *testing.T) {
 			continue
 		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		mustHave(t, "protocol.md", "| `"+name+"` |")
+		mustHave(t, "internals/protocol.md", "| `"+name+"` |")
 	}
 	f, err := parser.ParseFile(token.NewFileSet(), "../ledger/ledger.go", nil, 0)
 	if err != nil {
@@ -214,7 +214,7 @@ func TestDecisions(t *testing.T) {
 		if s, ok := x.(*ast.ValueSpec); ok && len(s.Values) == 1 {
 			if id, ok := s.Type.(*ast.Ident); ok && id.Name == "Kind" {
 				n++
-				mustHave(t, "protocol.md", "| `"+strings.Trim(s.Values[0].(*ast.BasicLit).Value, `"`)+"` |")
+				mustHave(t, "internals/protocol.md", "| `"+strings.Trim(s.Values[0].(*ast.BasicLit).Value, `"`)+"` |")
 			}
 		}
 		return true

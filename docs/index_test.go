@@ -23,7 +23,7 @@ func TestIndex(t *testing.T) {
 		"This page is generated. New users start with the [overview](../README.md) and the [tutorial](tutorial.md).\n"
 	all := pages(t)
 	delete(all, indexPage)
-	for _, part := range [][2]string{{".", "Guides"}, {"reference", "Reference"}, {"research", "Research"}, {"..", "Project"}} {
+	for _, part := range [][2]string{{".", "Guides"}, {"reference", "Reference"}, {"research", "Research"}, {"internals", "Internals"}, {"..", "Project"}} {
 		rows := newTable(2, "page", "sections")
 		for _, page := range slices.Sorted(maps.Keys(all)) {
 			if filepath.Dir(page) == part[0] {

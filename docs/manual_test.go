@@ -13,7 +13,7 @@ import (
 func manual(t *testing.T) map[string]string {
 	all := pages(t)
 	for page := range all {
-		if page != "../README.md" && (strings.Contains(page, "/") || page == "protocol.md" || page == indexPage) {
+		if page != "../README.md" && (strings.Contains(page, "/") || page == indexPage) {
 			delete(all, page)
 		}
 	}
@@ -27,7 +27,7 @@ func manual(t *testing.T) map[string]string {
 // The pages that users read from top to bottom stay short. The reference has no limit, because it says each thing once.
 // A limit leaves about a tenth to spare, so that no sentence has to drop its nouns.
 func TestManualLength(t *testing.T) {
-	const limit = 37500
+	const limit = 60000
 	guides := manual(t)
 	words := 0
 	for _, text := range guides {

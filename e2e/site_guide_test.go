@@ -41,7 +41,7 @@ func writeHouses(t *testing.T, dir string) {
 func TestGuideForSitesWithoutPython(t *testing.T) {
 	t.Parallel()
 	closed(t, build())
-	page, err := os.ReadFile("../docs/reference/sites.md")
+	page, err := os.ReadFile("../docs/sites.md")
 	closed(t, err)
 	_, section, _ := strings.Cut(string(page), "### Sites without Python")
 	section, _, _ = strings.Cut(section, "\n### ")

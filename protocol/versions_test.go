@@ -36,7 +36,7 @@ func TestVersions(t *testing.T) {
 }
 
 func TestVersionsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/protocol.md")
+	page, err := os.ReadFile("../docs/internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestVersionsAreDocumented(t *testing.T) {
 			}
 		}
 		if !strings.HasPrefix(row, fmt.Sprintf("| `%s` | %d | ", name, v[0])) || !strings.HasSuffix(row, fmt.Sprintf(" | %d |\n", v[1])) {
-			t.Errorf("docs/protocol.md has the row %q for versions %v", row, v)
+			t.Errorf("docs/internals/protocol.md has the row %q for versions %v", row, v)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 // In the second phase of the rule external, every worker has computed the new parameters, and those of rank 0 count. So
 // rank 0 need only push their checksum (a claim), and any rank can attach a copy with that checksum to its null push. A
 // worker on the shard's machine does so unasked. Without one, the shard asks the ranks in turn. The copy then becomes the
-// payload of rank 0's push, and the step commits as if rank 0 had sent it (docs/protocol.md, "Claims").
+// payload of rank 0's push, and the step commits as if rank 0 had sent it (docs/internals/protocol.md, "Claims").
 
 // claims completes the claims of rank 0 with copies, and answers the claims of all workers.
 type claims struct {

@@ -1,6 +1,6 @@
 // Package credentials reads and writes the file with which one party connects to a cluster. The file is a NATS
 // credentials file, followed by the brokers' addresses, the cluster's certificate authority and, for administrators,
-// the gossip key. Package keys issues such files, and docs/protocol.md describes the format.
+// the gossip key. Package keys issues such files, and docs/internals/protocol.md describes the format.
 package credentials
 
 import (

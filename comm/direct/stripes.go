@@ -12,7 +12,7 @@ import (
 
 // One TCP connection cannot fill a fast link: one core encrypts it, and clouds limit its rate. So a connection may
 // spread its stream over several sockets. The stream is a sequence of stripes. A stripe announces its length, from which
-// both ends know its pieces and their sockets (docs/protocol.md, "Several sockets").
+// both ends know its pieces and their sockets (docs/internals/protocol.md, "Several sockets").
 
 // These constants are a part of the protocol.
 const (

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	page     = "../../docs/reference/messages.md"
-	protocol = "../../docs/protocol.md"
+	page     = "../../docs/internals/messages.md"
+	protocol = "../../docs/internals/protocol.md"
 )
 
 // tables returns the rows of the page's tables as trimmed cells.
@@ -48,7 +48,7 @@ func wants(t *testing.T, rows [][]string, cells ...string) {
 			return
 		}
 	}
-	t.Errorf("docs/reference/messages.md has no row | %s |", strings.Join(cells, " | "))
+	t.Errorf("docs/internals/messages.md has no row | %s |", strings.Join(cells, " | "))
 }
 
 // constants are the names of the constants of a type in a file of this
@@ -169,7 +169,7 @@ func TestCodesAreDocumented(t *testing.T) {
 		}
 		for _, r := range rows {
 			if len(r) == 5 && r[2] == "`"+name+"`" && r[4] != retry {
-				t.Errorf("docs/reference/messages.md says %q to a retry after %v, want %q", r[4], c, retry)
+				t.Errorf("docs/internals/messages.md says %q to a retry after %v, want %q", r[4], c, retry)
 			}
 		}
 	}
@@ -204,7 +204,7 @@ func TestNumbersAreDocumented(t *testing.T) {
 		fmt.Sprintf("truncated at %d bytes", MaxTextBytes),
 	} {
 		if !strings.Contains(string(text), s) {
-			t.Errorf("neither docs/protocol.md nor docs/reference/messages.md has %q", s)
+			t.Errorf("neither docs/internals/protocol.md nor docs/internals/messages.md has %q", s)
 		}
 	}
 }

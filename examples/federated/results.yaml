@@ -1,4 +1,4 @@
-# The comparisons of docs/reference/federated-results.md. `make bench-federated-results` runs them.
+# The comparisons of docs/research/federated-results.md. `make bench-federated-results` runs them.
 # Each variant takes its rates from the grid by the seed `tune`, and is measured with `seeds`.
 - name: mnist
   title: MNIST, Dirichlet(0.1)

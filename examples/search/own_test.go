@@ -12,7 +12,7 @@ import (
 
 // The custom game and search method work, and the pages show them as they are.
 func TestCustomRules(t *testing.T) {
-	for file, page := range map[string]string{"own_way.go": "reference/extending.md", "own_game.go": "reference/extending.md"} {
+	for file, page := range map[string]string{"own_way.go": "internals/extending.md", "own_game.go": "internals/extending.md"} {
 		code, _ := os.ReadFile(file)
 		text, _ := os.ReadFile("../../docs/" + page)
 		if _, body, ok := strings.Cut(string(code), "func init"); !ok || !strings.Contains(string(text), body) {

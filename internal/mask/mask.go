@@ -1,6 +1,6 @@
 // Package mask hides the updates of federated sites behind pairwise masks, which cancel in the sum over all sites of a
 // roster. It trusts nothing that servers say: masks cancel only if all sites agree on a [Round], and no mask is used
-// twice. docs/protocol.md specifies the derivation under "Secure sum".
+// twice. docs/internals/protocol.md specifies the derivation under "Secure sum".
 package mask
 
 import (

@@ -1,4 +1,4 @@
-"""Measures `tributary.simulate(processes=…)` with clients that only sleep, for docs/reference/simulations.md.
+"""Measures `tributary.simulate(processes=…)` with clients that only sleep, for docs/simulations.md.
 
 It prints the median time of a round, from the third round on: the first starts the processes, and the second repeats a
 call. The baseline is a `ProcessPoolExecutor` that sleeps as often, and moves no parameters. `make bench-processes` runs

@@ -29,7 +29,7 @@ if AVAILABLE:
     import llama
 
 KILL, STEPS = 2, 6
-PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/loops.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/restarts.md"
 
 
 def maybe_die(step, leads):

@@ -25,8 +25,8 @@ TREES = {
 
 
 def layers():
-    """Returns the row of each package and top module in the map of docs/architecture.md. The top row is 0."""
-    page = (TESTDATA.parents[2] / "docs" / "architecture.md").read_text(encoding="utf-8")
+    """Returns the row of each package and top module in the map of docs/internals/architecture.md. The top row is 0."""
+    page = (TESTDATA.parents[2] / "docs" / "internals" / "architecture.md").read_text(encoding="utf-8")
     section = page.partition("## The Python package")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| (`.*?) \|", section, re.M)
     return {name: i for i, row in enumerate(rows) for name in re.findall(r"`(\w+)`", row)}

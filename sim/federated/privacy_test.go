@@ -147,7 +147,7 @@ func TestPrivateClients(t *testing.T) {
 	}
 }
 
-// TestPrivateDigits measures the accuracy that docs/reference/federated-results.md reports.
+// TestPrivateDigits measures the accuracy that docs/research/federated-results.md reports.
 func TestPrivateDigits(t *testing.T) {
 	const file = `{federated: {clients: 1000, rounds: 100, fraction_train: 0.1, local: {lr: 1}}, privacy: {epsilon: 2, delta: 1e-4, clip: 1}, eval: {every: 0}}`
 	mean := 0.0

@@ -1,1 +1,1 @@
-"""Divides the batches of an evaluation among the processes that run it (docs/reference/evaluation.md)."""
+"""Divides the batches of an evaluation among the processes that run it (docs/evaluation.md)."""

@@ -1,4 +1,4 @@
-"""The connection to a job's board, on which callers post notes and results (docs/protocol.md, "Boards")."""
+"""The connection to a job's board, on which callers post notes and results (docs/internals/protocol.md, "Boards")."""
 
 import contextlib
 import os

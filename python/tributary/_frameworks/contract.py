@@ -48,7 +48,7 @@ def warn_of_missing(package: str, missing: list[str], feature: str) -> None:
     """Says once that a feature does not work with the installed version of a package."""
     _warn.about(
         f"{package} {missing}",
-        "%s %s lacks %s, which Tributary needs for %s: install a version that docs/reference/frameworks.md names",
+        "%s %s lacks %s, which Tributary needs for %s: install a version that docs/frameworks.md names",
         package,
         getattr(sys.modules.get(package), "__version__", "of an unknown version"),
         ", ".join(missing),

@@ -26,7 +26,7 @@ def loss(
         simpo(tributary.columns.pairs(chosen_logp, rejected_logp, chosen_mask, rejected_mask)).backward()
 
     Args:
-        name: The name of the loss. docs/reference/python-losses.md describes its input tensors.
+        name: The name of the loss. docs/research/python-losses.md describes its input tensors.
         classes: The number of classes or actions. Only losses with their own trainable parameters need it, as in
             `loss("legendretron", classes=10)`.
         inputs: The size of the feature vectors or observations that you pass to the loss. Most losses do not need it;

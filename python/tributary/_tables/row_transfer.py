@@ -1,4 +1,4 @@
-"""Passes ids and rows to the worker and back, through shared memory (docs/protocol.md, "An attached process")."""
+"""Passes ids and rows to the worker and back, through shared memory (docs/internals/protocol.md, "An attached process")."""
 
 import contextlib
 import os

@@ -37,7 +37,7 @@ def adopt(
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
         seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
             `seed_everything`.
-        divide_evaluation: Whether the processes [divide the batches](evaluation.md) of validation and test. Otherwise
+        divide_evaluation: Whether the processes [divide the batches](../evaluation.md) of validation and test. Otherwise
             each computes all of them.
         **options: Further arguments of `wrap`.
     """

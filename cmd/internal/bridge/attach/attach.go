@@ -1,5 +1,5 @@
 // Package attach is the connection to a worker in another language. That process, the parent, starts this program as
-// its child, shares memory with it for tensors, and sends requests as JSON lines over a socket (docs/protocol.md).
+// its child, shares memory with it for tensors, and sends requests as JSON lines over a socket (docs/internals/protocol.md).
 //
 // A [Conn] reads the requests and passes each to its [Operation]. The packages training and federation define the
 // operations. A [Monitor] tells the parent's launcher what happens to the parent.

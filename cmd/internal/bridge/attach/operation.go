@@ -6,7 +6,7 @@ import (
 	"regexp"
 )
 
-// Operations has a row for each request of docs/protocol.md, "An attached process", by the request's field op.
+// Operations has a row for each request of docs/internals/protocol.md, "An attached process", by the request's field op.
 type Operations map[string]Operation
 
 // Operation describes one kind of request. [Ask], [Do], [Notify] and [WithCalls] make one from a handler, whose types say

@@ -1,4 +1,4 @@
-// Package board lets the scripts of a job share the results of an evaluation (docs/protocol.md, "Boards").
+// Package board lets the scripts of a job share the results of an evaluation (docs/internals/protocol.md, "Boards").
 //
 // A board is a cache. Any message may be lost, and a script computes the results that it does not get. The script decides
 // which batches it computes and whose results it takes, so notes and results are opaque here.

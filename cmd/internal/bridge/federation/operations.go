@@ -1,5 +1,5 @@
 // Package federation runs federated and decentralized jobs whose clients and hooks are code in an attached process. Each
-// of its operations calls that process, the parent, until the job ends (docs/protocol.md).
+// of its operations calls that process, the parent, until the job ends (docs/internals/protocol.md).
 package federation
 
 import (

@@ -14,14 +14,14 @@ import (
 
 // The protocol's page describes every operation.
 func TestOperations(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/protocol.md")
+	page, err := os.ReadFile("../../../../docs/internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	section := regexp.MustCompile(`(?s)\n## An attached process\n.*?\n## `).FindString(string(page))
 	for name := range Operations(training.NewSession(nil, training.Options{})) {
 		if !strings.Contains(section, "`"+name+"`") {
-			t.Errorf("docs/protocol.md does not describe the request %s", name)
+			t.Errorf("docs/internals/protocol.md does not describe the request %s", name)
 		}
 	}
 }

@@ -1,5 +1,5 @@
 // Package sitelink carries the calls of a script that is the server of a federated job to its sites, and their replies
-// back (docs/protocol.md, "A script as the server"). The script has a [Hub], and each site has a [Link].
+// back (docs/internals/protocol.md, "A script as the server"). The script has a [Hub], and each site has a [Link].
 //
 // A call and a reply are parcels: short lists of byte strings, whose meaning this package does not know. The receiver
 // fetches long ones with package pieces. Every message may be lost or repeated, and every process may be restarted.

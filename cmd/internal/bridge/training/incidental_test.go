@@ -48,13 +48,13 @@ func TestPartOfALargerJobConflictsOnlyAsAnotherElement(t *testing.T) {
 }
 
 func TestManualListsIncidentalOptions(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/reference/loops.md")
+	page, err := os.ReadFile("../../../../docs/restarts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, row := range incidentalOptions {
 		if want := fmt.Sprintf("| %s | `%s` |", row.kind, strings.ReplaceAll(row.names, " ", "`, `")); !strings.Contains(string(page), want) {
-			t.Errorf("docs/reference/loops.md lacks the row\n%s", want)
+			t.Errorf("docs/restarts.md lacks the row\n%s", want)
 		}
 	}
 }

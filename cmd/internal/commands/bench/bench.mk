@@ -87,10 +87,10 @@ bench-whole-run: build ## training, validation and a test beside DDP; needs make
 bench-start: build ## time to the first step: tributary run against torchrun with DDP; TURNS=3
 	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
-bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretrained model, for docs/reference/method-benchmarks.md; needs a current torch
+bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretrained model, for docs/research/method-benchmarks.md; needs a current torch
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_diloco_claim.py
 
-bench-diloco: build ## the experiments and DiLoCo figures of docs/reference/method-benchmarks.md; SIZE=reduced
+bench-diloco: build ## the experiments and DiLoCo figures of docs/research/method-benchmarks.md; SIZE=reduced
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco.py --size $(or $(SIZE),full)
 
 bench-step: ## whole steps, separate processes in turns; JSON=1, TURNS=3
@@ -102,7 +102,7 @@ bench-transport: ## tensors over every way between two processes, beside plain f
 bench-scale: ## many workers; draws its plots in runs
 	mkdir -p runs && $(GO) run ./cmd/ps bench scale --out runs
 
-bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/reference/method-benchmarks.md
+bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/research/method-benchmarks.md
 	$(GO) run ./cmd/ps bench encodings
 
 bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1, TURNS=3
@@ -123,7 +123,7 @@ bench-uplink: build ## how many updates of a learner count, of those that an upl
 bench-mixed: ## federated rounds with one worker behind the broker and two direct, against all behind the broker
 	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
 
-bench-federated-results: data ## the tables and pictures of docs/reference/federated-results.md; broken off, it goes on
+bench-federated-results: data ## the tables and pictures of docs/research/federated-results.md; broken off, it goes on
 	$(GO) run ./cmd/ps bench compare examples/federated/results.yaml --keep runs/federated-results.jsonl --out docs/pictures
 
 papers: build ## the tables of docs/research/claims.md: claims of papers beside what is seen here

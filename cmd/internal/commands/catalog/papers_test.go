@@ -36,7 +36,7 @@ This table lists every method that comes from a paper. Its links lead to the for
 
 * **Status.** *Full* means that every algorithm of the paper's abstract runs, in this row or in others with the same title. It does not include the paper's
   models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a part could not be checked against the paper's text.
-* **Takes.** *PyTorch* is your own model, through [the optimizer](../pytorch.md), [a loss](../reference/python-losses.md), [a federated client](../federated.md) or
+* **Takes.** *PyTorch* is your own model, through [the optimizer](../pytorch.md), [a loss](python-losses.md), [a federated client](../federated.md) or
   [a tuned script](../search.md). *Data file* is [your data](../data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
 * **Command.** It runs the method on a built-in problem, from the root of the repository. [Other commands make its FILE](#files). ` + "`make long-papers`" + ` runs
   all commands, and checks [their results](../../cmd/internal/commands/catalog/testdata/papers.yaml).

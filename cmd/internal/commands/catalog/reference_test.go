@@ -58,7 +58,7 @@ func TestObjectivesPage(t *testing.T) {
 		if n := x.needs(); n != "" {
 			fmt.Fprintf(&b, "Needs %s.\n\n", n)
 		}
-		fmt.Fprintf(&b, "[From Python](python-losses.md): %s.\n\n", pagetest.Escape(x.fromPython()))
+		fmt.Fprintf(&b, "[From Python](../research/python-losses.md): %s.\n\n", pagetest.Escape(x.fromPython()))
 		b.WriteString(hyperTable(x.Hypers))
 		b.WriteString(markdownList(x.Notes))
 	}

@@ -9,7 +9,7 @@ import (
 // After a job's last step, its leading script evaluates and saves the model. This file has the rules by which launchers
 // judge that last save. A job whose leader belongs to no launcher, as under torchrun, is not judged.
 
-// saveReport is what a launcher tells the others about its part in the last save of one job (docs/protocol.md).
+// saveReport is what a launcher tells the others about its part in the last save of one job (docs/internals/protocol.md).
 type saveReport struct {
 	Launcher string `json:"launcher"`
 	Worker   string `json:"worker,omitzero"`  // the worker through which one of its scripts has last taken the lead

@@ -14,7 +14,7 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 )
 
-// The comparisons of docs/reference/federated-results.md describe valid jobs.
+// The comparisons of docs/research/federated-results.md describe valid jobs.
 func TestResultsAreJobs(t *testing.T) {
 	all, err := readComparisons("../../../../../examples/federated/results.yaml")
 	if err != nil {
