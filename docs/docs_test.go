@@ -243,10 +243,10 @@ func TestMetrics(t *testing.T) {
 
 // Every design rule that the code cites by number has a row.
 func TestRules(t *testing.T) {
-	text := read(t, "guarantees.md")
+	text := read(t, "internals/architecture.md")
 	for n := 1; n <= 20; n++ {
 		if !strings.Contains(text, fmt.Sprintf("\n| C%d | **", n)) {
-			t.Errorf("docs/guarantees.md has no row for C%d", n)
+			t.Errorf("docs/internals/architecture.md has no row for C%d", n)
 		}
 	}
 }

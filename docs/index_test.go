@@ -3,7 +3,6 @@ package docs
 import (
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -15,42 +14,23 @@ import (
 	"tributary/internal/pagetest"
 )
 
-const indexPage = "README.md"
-
-// docs/README.md lists every page with its sections, and every example with the first sentence of its comment.
+// docs/README.md lists the pages in reading order, with the questions that each one answers.
 func TestIndex(t *testing.T) {
-	text := "# Index of pages and examples\n\n" +
-		"This page is generated. New users start with the [overview](../README.md) and the [tutorial](tutorial.md).\n"
-	all := pages(t)
-	delete(all, indexPage)
-	for _, part := range [][2]string{{".", "Guides"}, {"reference", "Reference"}, {"research", "Research"}, {"internals", "Internals"}, {"..", "Project"}} {
-		rows := newTable(2, "page", "sections")
-		for _, page := range slices.Sorted(maps.Keys(all)) {
-			if filepath.Dir(page) == part[0] {
-				title, sections := outline(all[page])
-				rows.add(fmt.Sprintf("[%s](%s)", title, filepath.ToSlash(page)), sections)
-			}
+	text := "# The manual\n\nFind your question below. If you are new to Tributary, begin with the overview and the tutorial.\n" +
+		"This index is generated from [the table of contents](contents_test.go).\n"
+	for _, c := range contents {
+		text += fmt.Sprintf("\n## %s\n\n", c.title)
+		for _, p := range c.pages {
+			text += fmt.Sprintf("* [%s](%s): %s\n", p.title, p.path, p.answers)
 		}
-		text += fmt.Sprintf("\n## %s\n\n%s", part[1], rows)
 	}
-	pagetest.Keep(t, indexPage, fmt.Sprintf("%s\n## Examples\n\n%s", text, exampleTable(t)))
+	pagetest.Keep(t, "README.md", text)
 }
 
-// outline returns a page's title and a list of its sections. It shortens the lists of catalogues.
-func outline(page string) (title, list string) {
-	const longest, shortened = 30, 5
-	var sections []string
-	for _, m := range heading.FindAllStringSubmatch(fence.ReplaceAllString(page, ""), -1) {
-		if title == "" {
-			title = m[1]
-		} else if strings.HasPrefix(m[0], "## ") {
-			sections = append(sections, m[1])
-		}
-	}
-	if len(sections) > longest {
-		sections = append(sections[:shortened], "…")
-	}
-	return title, strings.Join(sections, " · ")
+// docs/reference/examples.md lists every example with the first sentence of its comment.
+func TestExamplesPage(t *testing.T) {
+	const opening = "# Examples\n\nThis page is generated from the comment at the top of each example.\n\n"
+	pagetest.Keep(t, "reference/examples.md", opening+exampleTable(t).String())
 }
 
 // exampleTable lists the Go programs, the Python files and the YAML files below examples.
@@ -70,12 +50,12 @@ func exampleTable(t *testing.T) *table {
 		case ext == ".py" || ext == ".yaml":
 			about = firstSentence(read(t, file))
 			if about == "" && ext == ".py" { // A YAML file without a comment was written by a run or by a guide's command.
-				t.Errorf("%s needs a docstring for the index", file)
+				t.Errorf("%s needs a docstring for the list of examples", file)
 			}
 		}
 		if letters := []rune(about); len(letters) > 0 {
 			letters[0] = unicode.ToUpper(letters[0])
-			rows.add(fmt.Sprintf("[%s](%s)", strings.TrimPrefix(file, "../examples/"), file), pagetest.Escape(string(letters)))
+			rows.add(fmt.Sprintf("[%s](../%s)", strings.TrimPrefix(file, "../examples/"), file), pagetest.Escape(string(letters)))
 		}
 		return nil
 	})

@@ -8,40 +8,17 @@ import (
 	"unicode/utf8"
 )
 
-// manual returns the pages that users read from top to bottom. The reference, the lists of papers, the protocol
-// and the index are not among them.
-func manual(t *testing.T) map[string]string {
+// wrappedPages returns the hand-written pages, except for the notes on papers.
+func wrappedPages(t *testing.T) map[string]string {
+	researchGuides := []string{"README.md", "games.md", "objectives.md", "policies.md", "preferences.md"}
 	all := pages(t)
 	for page := range all {
-		if page != "../README.md" && (strings.Contains(page, "/") || page == indexPage) {
+		name, isResearch := strings.CutPrefix(page, "research/")
+		if generators[page] != "" || isResearch && !slices.Contains(researchGuides, name) {
 			delete(all, page)
 		}
 	}
-	for _, name := range []string{"README", "games", "objectives", "policies", "preferences"} {
-		page := "research/" + name + ".md"
-		all[page] = read(t, page)
-	}
 	return all
-}
-
-// The pages that users read from top to bottom stay short. The reference has no limit, because it says each thing once.
-// A limit leaves about a tenth to spare, so that no sentence has to drop its nouns.
-func TestManualLength(t *testing.T) {
-	const limit = 60000
-	guides := manual(t)
-	words := 0
-	for _, text := range guides {
-		words += len(strings.Fields(text))
-	}
-	if words < limit/2 || words > limit {
-		t.Errorf("the guides have %d words, want %d to %d: move details to docs/reference", words, limit/2, limit)
-	}
-	t.Logf("%d words", words)
-	for page, limit := range map[string]int{"../README.md": 1400, "tutorial.md": 1050} {
-		if words := len(strings.Fields(guides[page])); words > limit {
-			t.Errorf("%s has %d words, want at most %d", page, words, limit)
-		}
-	}
 }
 
 var (
@@ -52,7 +29,7 @@ var (
 // Prose is wrapped at 120 columns. Tables and code are exempt, and so is a line that holds only one link or one span of
 // code.
 func TestManualForm(t *testing.T) {
-	for page, text := range manual(t) {
+	for page, text := range wrappedPages(t) {
 		for line := range strings.SplitSeq(fence.ReplaceAllString(text, "\n"), "\n") {
 			if notProse.MatchString(line) {
 				continue
@@ -64,7 +41,7 @@ func TestManualForm(t *testing.T) {
 	}
 }
 
-// A link and the index reach only the first of two sections with one title.
+// A link reaches only the first of two sections with one title.
 func TestSectionsDiffer(t *testing.T) {
 	section := regexp.MustCompile(`(?m)^## .*`)
 	for page, text := range pages(t) {

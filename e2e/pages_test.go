@@ -33,13 +33,13 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	research, err := filepath.Glob("../docs/research/*.md")
+	inFolders, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	clone := builtClone(t)
 	ran := 0
-	for _, page := range slices.Concat([]string{"../README.md"}, pages, research) {
+	for _, page := range slices.Concat([]string{"../README.md"}, pages, inFolders) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
