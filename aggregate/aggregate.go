@@ -7,7 +7,7 @@
 // itself.
 //
 // Contributions are summed in rank order with every product rounded, so the result does not depend on when they arrived
-// (docs/guarantees.md, C1, C18).
+// (docs/internals/architecture.md, C1, C18).
 package aggregate
 
 import (

@@ -45,6 +45,7 @@ func (s *Seat) LoadStates(ctx context.Context, ranks int, step uint64) (States, 
 	return s.w.loadStates(ctx, ranks, step, s.LoadState)
 }
 
+// loadStates reads several states at once, each in a goroutine, and waits for them.
 func (w *Worker) loadStates(ctx context.Context, ranks int, step uint64, load func(context.Context, int, uint64) ([]byte, error)) (States, error) {
 	x := States{Heads: make([][]byte, ranks)}
 	loads, loading := errgroup.WithContext(ctx)

@@ -4,7 +4,7 @@
 // length P. The vector is split into chunks of equal length (the last one may be shorter), and consecutive chunks form
 // shards. The intersection of a tensor and a chunk is a block, which is the unit of sums that cross shards. The chunk
 // length depends only on P, never on the number of shards or servers, so a sum over blocks is bitwise identical
-// wherever the blocks are stored (docs/guarantees.md, C2).
+// wherever the blocks are stored (docs/internals/architecture.md, C2).
 package layout
 
 import (

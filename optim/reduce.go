@@ -141,7 +141,7 @@ func (r *Reduction) fold(total []float64, t *layout.Tensor, b layout.Block, part
 
 // Totals accumulates the partial values that the blocks of a model contribute to the reductions of one pass. Blocks
 // must be added in ascending order of (chunk, tensor), regardless of their shards, because float64 addition is not
-// associative (docs/guarantees.md, C2). The zero value is not usable.
+// associative (docs/internals/architecture.md, C2). The zero value is not usable.
 type Totals struct {
 	l       *layout.Layout
 	reduce  []Reduction

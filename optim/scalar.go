@@ -4,7 +4,7 @@ import "math"
 
 // The scalars of a step must have the same bits on every platform, so powers
 // and cosines here are our own, with every product rounded explicitly: the
-// conversion float64(a*b) forbids a fused multiply-add (docs/guarantees.md, C18).
+// conversion float64(a*b) forbids a fused multiply-add (docs/internals/architecture.md, C18).
 
 // powInt is b to the power t by repeated squaring; powInt(b, 0) is 1.
 func powInt(b float64, t uint64) float64 {

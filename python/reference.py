@@ -19,7 +19,7 @@ TEXTS = PACKAGE.with_name("reference.txt")
 INTRODUCTION = """# Python reference
 
 This page describes every public name of the package. The [tutorial](../tutorial.md) and [PyTorch](../pytorch.md) show
-how to use them. It uses these terms, and the [glossary](glossary.md) has others:
+how to use them. It uses these terms, and the [concepts](../concepts.md) have others:
 
 * A *job* is one training run, whose parameters and optimizer state are on the servers. Its *settings* are listed under
   [job fields](job-fields.md).

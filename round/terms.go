@@ -18,9 +18,9 @@ const (
 	Each                 // each contribution is applied separately (asynchronous training)
 )
 
-// Closing describes how a job's steps commit (docs/guarantees.md, C3 and C11): which contributions they include, and
-// whether reductions over all shards come first. With the zero value, each chunk commits as soon as every rank has
-// pushed it.
+// Closing describes how a job's steps commit (docs/internals/architecture.md, C3 and C11): which contributions they
+// include, and whether reductions over all shards come first. With the zero value, each chunk commits as soon as every
+// rank has pushed it.
 type Closing struct {
 	Who  Who
 	Sums bool // steps need reductions over all shards; not allowed with Each

@@ -3,8 +3,8 @@
 //
 // Every function is deterministic: it rounds each product, adds from the lowest index up, breaks ties by the lowest
 // index and takes a bounded number of steps. The same inputs therefore give the same bits on every processor
-// (docs/guarantees.md, C18). Inputs must be finite and are not modified, and results are newly allocated. Matrices are
-// symmetric unless stated otherwise.
+// (docs/internals/architecture.md, C18). Inputs must be finite and are not modified, and results are newly allocated.
+// Matrices are symmetric unless stated otherwise.
 package solve
 
 import "math"

@@ -2,7 +2,7 @@
 // shard records, job records and the coordinators' decisions.
 //
 // It holds small records that can be rebuilt, never model weights. A change takes effect only when its compare-and-set
-// succeeds; reading a value grants no right to act (docs/guarantees.md, C4 and C7).
+// succeeds; reading a value grants no right to act (docs/internals/architecture.md, C4 and C7).
 //
 // Revisions are ordered globally across all keys: every change gets a higher revision than all earlier changes. A key
 // that is deleted and created again therefore never repeats a revision, and the revision at which a lease was acquired

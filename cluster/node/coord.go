@@ -361,6 +361,7 @@ func (d *coordDriver) unstored(err error) string {
 	return why
 }
 
+// enlist asks the store for the fencing token of a worker that registers. It runs in a goroutine of its own.
 func (d *coordDriver) enlist(ctx context.Context, worker string, nonce uint64) {
 	select {
 	case d.joins <- struct{}{}:

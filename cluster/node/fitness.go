@@ -40,6 +40,7 @@ func (n *Node) unfit() string {
 }
 
 // watchFitness runs the trials until ctx is done.
+// It does not wait for the goroutine of a trial, which may hang.
 func (n *Node) watchFitness(ctx context.Context) error {
 	link := newLinkTrial(n.opts.Name, n.opts.Data)
 	for route, conn := range map[*trialRoute]comm.Conn{&link.large: link.conn, &link.marker: n.opts.Control} {

@@ -200,6 +200,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 // watchJobs watches the jobs in the store, and starts, restarts or stops this node's share of each job as its entry
 // changes.
+// It fails if its watch is lost for good.
 func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 	entries, err := n.opts.Auth.Watch(ctx, store.JobPrefix)
 	for errors.Is(err, authority.ErrUnavailable) && ctl.Sleep(ctx, 200*time.Millisecond) {

@@ -1,6 +1,6 @@
 // Package rng holds counter-based random numbers: every draw is a pure
 // function of a key and a counter, so that it depends on neither the order of
-// calls nor on how a model is sharded (docs/guarantees.md, C18).
+// calls nor on how a model is sharded (docs/internals/architecture.md, C18).
 package rng
 
 import "math/bits"

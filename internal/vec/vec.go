@@ -4,7 +4,7 @@
 // Every product, quotient, sum and root is rounded to the precision of the
 // elements where it stands; nothing is fused and nothing is reordered, so that
 // all implementations of a loop, portable or assembly, give the same bits
-// (docs/guarantees.md, C18). Sums are float64 in eight lanes, lane i%8 taking
+// (docs/internals/architecture.md, C18). Sums are float64 in eight lanes, lane i%8 taking
 // element i, added in the fixed order of [fold].
 //
 // In every function dst may be one of the sources; other overlaps are not

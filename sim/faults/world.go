@@ -1,5 +1,5 @@
 // Package faults runs a whole job (the real shards, coordinator, placement and worker protocol) in one process, in
-// virtual time, on one single-threaded event loop seeded from one number (docs/guarantees.md, C20).
+// virtual time, on one single-threaded event loop seeded from one number (docs/internals/architecture.md, C20).
 //
 // A seed determines a [Plan]: a small job and its faults. Messages are lost, duplicated, delayed and reordered. Nodes
 // are partitioned, in one direction or both, and paused. Brokers fall silent, and clocks differ. Workers crash, leave,
