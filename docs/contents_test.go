@@ -91,6 +91,7 @@ var contents = []chapter{
 		{"internals/launchers.md", "Launchers", 0, "How do the launchers of several machines agree, and recover?"},
 		{"internals/recovery.md", "Recovery", 0, "How do servers checkpoint, copy and move shards?"},
 		{"internals/extending.md", "Extending", 0, "How do I add an optimizer, an aggregation rule or a loss?"},
+		{"internals/measuring.md", "Measuring", 0, "How do I measure the benchmarks again?"},
 		{"internals/protocol.md", "Protocol", 0, "What do processes send and store?"},
 		{"internals/messages.md", "Messages", 0, "Which header fields, kinds of messages and error codes exist?"},
 		{"internals/older-releases.md", "Older releases", 0, "How do I upgrade from an older release?"},
@@ -98,7 +99,7 @@ var contents = []chapter{
 }
 
 // folderLimits limits the words of all hand-written pages in a folder together.
-var folderLimits = map[string]int{"internals": 35000, "research": 18500}
+var folderLimits = map[string]int{"internals": 36000, "research": 18500}
 
 // generators names the source that writes each generated page. Such a page has no limit.
 var generators = map[string]string{
