@@ -252,13 +252,13 @@ func TestRules(t *testing.T) {
 }
 
 // Every package that another module can import stays compatible. No package comment may say otherwise, and
-// docs/compatibility.md names the release and the exceptions that .ci/api uses.
+// the pages name the release and the exceptions that .ci/api uses.
 func TestPublicPackages(t *testing.T) {
 	m := regexp.MustCompile(`(?s)\nrelease=(\w+)\n.*\nprivate='([^']+)'`).FindStringSubmatch(read(t, "../.ci/api"))
 	if m == nil {
 		t.Fatal(".ci/api does not set release and private")
 	}
-	mustHave(t, "compatibility.md", " | "+m[1]+" |")
+	mustHave(t, "internals/older-releases.md", " | "+m[1]+" |")
 	private := regexp.MustCompile(`^(` + m[2] + `)$|(^|/)internal(/|$)`)
 	for path := range imports(t) {
 		if private.MatchString(path) {

@@ -63,7 +63,7 @@ func TestNoCommits(t *testing.T) {
 		if strings.HasPrefix(page, "reference/") || page == "../CONTRIBUTING.md" {
 			continue
 		}
-		if page == "compatibility.md" {
+		if page == "internals/older-releases.md" {
 			text = regexp.MustCompile(`(?s)\| commits \|.*?\n\n`).ReplaceAllString(text, "")
 		}
 		if strings.Contains(strings.Join(strings.Fields(text), " "), "previous release") {

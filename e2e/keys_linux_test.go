@@ -109,7 +109,7 @@ func (k *keyed) trainWithTorch(t *testing.T) {
 	}
 }
 
-// TestSecureCluster runs the commands of docs/cluster.md from an empty folder, with three brokers, three servers, four
+// TestSecureCluster runs the commands of docs/security.md from an empty folder, with three brokers, three servers, four
 // workers and a PyTorch script. One worker has a network in which it can only connect to port 443. A broker and a
 // server are killed. The network sees no name, subject or access token.
 func TestSecureCluster(t *testing.T) {

@@ -17,7 +17,7 @@ tests:
           - exp_labels: {severity: page, job: tributary, instance: "ps-2:9464"}
             exp_annotations:
               summary: ps-2:9464 does not answer
-              description: Jobs with a part there wait until it is back under its name and with its folder.
+              description: Start it again with its name and folder. Meanwhile its jobs wait, fail over or roll back.
       - {eval_time: 3m, alertname: TributaryJobWaits, exp_alerts: []}
       - eval_time: 4m
         alertname: TributaryJobWaits
@@ -25,10 +25,10 @@ tests:
           - exp_labels: {severity: page, job_name: digits, kind: server}
             exp_annotations:
               summary: "digits has waited for 3m 0s: server"
-              description: "`tributary status digits` names who is waited for."
+              description: "`tributary status digits` names what blocks it."
       - {eval_time: 5m, alertname: TributaryJobWaits, exp_alerts: []}
 
-  - name: a job that stands, after one launcher was only cut off
+  - name: a stalled job, after one launcher was only cut off
     interval: 1m
     input_series:
       - {series: 'tributary_job_needed_machines{job_name="fit", instance="a:8470"}', values: "4 4 4 4 3 3 3 0"}
@@ -40,8 +40,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job_name: fit}
             exp_annotations:
-              summary: "fit stands, and waits for absent machines: 3"
-              description: "`tributary status fit` on a listed machine names them, and what replacing them costs."
+              summary: "fit is stalled, and waits for absent machines: 3"
+              description: "`tributary status fit` on a machine in --machines names them, and what replacing them costs."
       - {eval_time: 7m, alertname: TributaryJobStands, exp_alerts: []}
 
   - name: a rank that is slowing the job down, seen by two servers
@@ -58,9 +58,9 @@ tests:
           - exp_labels: {severity: ticket, job_name: digits, rank: "3"}
             exp_annotations:
               summary: Rank 3 of digits is slowing the job down
-              description: "They wait for it 40% of the time. `tributary status digits` says which worker has it."
+              description: "The others wait for it 40% of the time. `tributary status digits` says which worker has it."
 
-  - name: no checkpoint, but not of a job that has just begun or stands still
+  - name: no checkpoint, but not of a job that has just begun or is stalled
     interval: 1m
     input_series:
       - {series: 'tributary_job_checkpoint_step{job_name="stuck"}', values: "100x70"}

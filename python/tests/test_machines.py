@@ -1,4 +1,4 @@
-"""`tributary run --machines LIST`: each event of docs/reference/machines.md, with real launchers."""
+"""`tributary run --machines LIST`: each event of docs/internals/launchers.md, with real launchers."""
 
 import os
 import pathlib

@@ -14,7 +14,7 @@ from cluster import HANG_SECONDS, long
 from listed import Machines
 
 TERMINATED = 128 + signal.SIGTERM
-GUIDE = pathlib.Path(__file__).parents[2] / "docs/machines.md"
+GUIDE = pathlib.Path(__file__).parents[2] / "docs/schedulers.md"
 
 # A script for spot machines ends its training after SIGTERM. Optimizer.stop and the trainers call this function.
 STOPS_ON_SIGTERM = """
