@@ -221,6 +221,8 @@ class Examples(unittest.TestCase):
         self.assertGreaterEqual(max(resumed, default=0), STOP, warnings)
         expected = re.compile("|".join([*USUAL, *run.expects]))
         self.assertFalse(list(itertools.filterfalse(expected.search, warnings)))
+        if name == "train":  # The tutorial's script passes store=.
+            self.assertNotIn("store=", trial.read("warnings"))
 
 
 for _name in RUNS:
