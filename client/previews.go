@@ -6,7 +6,7 @@ import (
 )
 
 // In a job that clips its gradient, a shard may send the probable parameters before the step has committed
-// (docs/reference/previews.md). Such a preview waits in the memory of its version, but the chunk counts as missing until
+// (docs/internals/protocol.md). Such a preview waits in the memory of its version, but the chunk counts as missing until
 // the shard confirms it. So no application sees it, and it acknowledges no push.
 
 // previewID identifies the preview of one chunk within a timeline and a version.

@@ -155,7 +155,7 @@ func (m *measurements) machines() string {
 	add("4x4", "4x4+4", "the same, and 4 machines that only serve")
 	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
 	add("overlap", "clip", "the same, and `clip=` shortens every gradient")
-	add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](reference/own-optimizers.md)")
+	add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](optimizers.md#in-the-workers)")
 	add("external:overlap", "external:clip", "the same, and `clip=` shortens every gradient")
 	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](reference/nodes.md)")
 	return t.String()

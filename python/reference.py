@@ -137,9 +137,12 @@ def argument_table(name: str, function: ast.FunctionDef, entries: str) -> str:
 
 def description(name: str, node: Definition, texts: dict[str, str]) -> str:
     """Returns a definition's text as Markdown. It is removed from `texts` if it is there, or else is the docstring."""
-    text, _, entries = texts.pop(name, ast.get_docstring(node) or "").partition("\nArgs:\n")
+    text, _, notes = texts.pop(name, ast.get_docstring(node) or "").partition("\n\nNotes:\n")
+    text, _, entries = text.partition("\nArgs:\n")
     if entries and (function := called(node)):
         text += argument_table(name, function, entries)
+    if notes:
+        text += f"\n\n{notes}"
     return re.sub(r"docs/([a-z/-]+\.md)", r"[\1](../\1)", text)
 
 

@@ -255,7 +255,7 @@ var about = []Field{
 	{Path: "closing.late", Range: "drop, count", Meaning: "Late gradients are dropped, or count in the next step as stale ones."},
 	{Path: "closing.max_lag", Range: "0 to 1024 steps", Meaning: "How many steps later they still count."},
 
-	{Path: "encoding.push", Range: "f32, bf16, f16, int8, int4, topk, sign, seeds, native", Meaning: "Compression of gradients: docs/compression.md. encoding: int8 is short for this field with parameters in f32, and encoding: native for both directions."},
+	{Path: "encoding.push", Range: "f32, bf16, f16, int8, int4, topk, sign, seeds, native", Meaning: "Compression of gradients: docs/performance.md. encoding: int8 is short for this field with parameters in f32, and encoding: native for both directions."},
 	{Path: "encoding.pull", Range: "f32, bf16, f16, native; with fragments f32, int8, int4", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
 	{Path: "encoding.keep", Range: "0 to 1; 0: 0.01", Meaning: "topk: share of the gradient's elements that is sent, at least one per chunk."},
 

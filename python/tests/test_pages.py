@@ -20,6 +20,15 @@ from tributary.worker import program
 ROOT = pathlib.Path(__file__).parents[2]
 HAS_TRAINER = all(importlib.util.find_spec(m) for m in ("transformers", "accelerate"))
 
+# Each block is named by its page and a part of its code. test_ported.py runs the complete scripts.
+BLOCKS = [
+    ("pytorch.md", "accumulate=4"),
+    ("restarts.md", "store=[best, ema]"),
+    ("optimizers.md", 'rule="sam"'),
+    ("shadow.md", "opt.shadow()"),
+    ("frameworks.md", "tributary.join"),
+]
+
 
 class Pages(unittest.TestCase):
     @classmethod
@@ -47,20 +56,28 @@ class Pages(unittest.TestCase):
         self.assertLess(self.run_example("accelerated.py"), 1)
 
     def test_page(self):
-        """Each block of docs/pytorch.md, with a model, data and files as its reader has them."""
+        """Blocks of the guides that train, with a model, data and files as their reader has them."""
         data, _ = problem()
-        batches = iter(torch.utils.data.DataLoader(torch.utils.data.ConcatDataset([data] * 9), 16))
-        names = {"dataset": data, "batches": batches, "loss_fn": torch.nn.functional.cross_entropy, "w0": np.ones(3), "gradient": lambda w, rank, step: w}
-        blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "pytorch.md").read_text(), re.S)
-        self.assertGreater(len(blocks), 3)
-        folder = os.getcwd()
-        self.addCleanup(os.chdir, folder)
-        with mock.patch.dict(os.environ, self.env):
-            os.chdir(self.cluster.dir.name)
-            for block in blocks:
-                short = block.replace("600", "4").replace("every=500, steps=200, ranks=8", "every=2, steps=2")
-                model = problem()[1]
-                exec(short, {"torch": torch, "tributary": tributary, "model": model, **names})
+        loader = torch.utils.data.DataLoader(data, len(data) // 4)
+        loss_fn = torch.nn.functional.cross_entropy
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.cluster.dir.name)
+        for number, (page, mark) in enumerate(BLOCKS):
+            (block,) = (b for b in re.findall(r"```python\n(.*?)```", (ROOT / "docs" / page).read_text(), re.S) if mark in b)
+            model = problem()[1]
+            names = {"torch": torch, "tributary": tributary, "model": model, "adamw": torch.optim.AdamW(model.parameters()), "steps": 4,
+                     "dataset": data, "loader": loader, "loss_fn": loss_fn, "validate": lambda model: 1.0,
+                     "w0": np.ones(3), "gradient": lambda w, rank, step: w}
+
+            def train_step(x, y):
+                model.zero_grad()
+                loss_fn(model(x), y).backward()
+                names["opt"].step()
+
+            names["train_step"] = train_step
+            with self.subTest(page=page, block=mark), mock.patch.dict(os.environ, self.env, TRIBUTARY_JOB=f"block-{number}"):
+                exec(block.replace("600", "4"), names)
+                self.assertTrue(names["opt"].ended if "opt" in names else (names["w"] < 1).all())
 
 
 if __name__ == "__main__":

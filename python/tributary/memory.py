@@ -1,4 +1,8 @@
-"""Memory that a GPU copies from and to without a detour."""
+"""Memory that a GPU copies from and to without a detour.
+
+It stays pinned until the optimizer is closed or collected. If CUDA refuses to pin it, training continues, and one
+warning says that copies are slower.
+"""
 
 import contextlib
 import logging

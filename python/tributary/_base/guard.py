@@ -2,6 +2,8 @@
 
 A guard must not surround a collective: a process that failed before it would leave the others of its group waiting.
 Guard the local computation, and pass its fallback to the collective, as in `site.all(guarded(compute, None)())`.
+
+Refusals, the script's own exceptions, and errors of the connection or the device still end the run.
 """
 
 import contextlib

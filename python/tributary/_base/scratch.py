@@ -1,4 +1,8 @@
-"""Temporary files for models. They are in memory where possible, because TMPDIR is small in many containers."""
+"""Temporary files for models. They are in memory where possible, because TMPDIR is small in many containers.
+
+Examples are the checkpoint that `tributary.load` downloads, and the copy of a table's initial rows. On Linux they go to
+TMPDIR only if it has room, and one copy for each launched process would exceed a quarter of the available memory.
+"""
 
 import contextlib
 import ctypes

@@ -1,4 +1,4 @@
-"""Lets the Go worker show where this process hangs, and end it. docs/reference/hangs.md describes their lines.
+"""Lets the Go worker show where this process hangs, and end it. docs/internals/protocol.md describes their lines.
 
 A thread answers the worker's requests. If native code holds the GIL, the worker instead sends that thread a signal that
 the script does not use, on which `faulthandler` writes the stacks.

@@ -1,6 +1,11 @@
 """Gives a launch one last leader for each job, so that a restarted process does not replace that leader's results.
 
 The leader's lock ends with its process. A mark in a file therefore says that the leader has exited with success.
+
+A process that comes after the job's end leads only if it is its launcher's first, no leader still runs, and no leader
+of its launch has exited with success. Under torchrun, success means that Python exited without an uncaught exception.
+Under `tributary run`, a restarted process also does not lead if the job has finished on another machine, unless it has
+only a worker's credentials.
 """
 
 import atexit

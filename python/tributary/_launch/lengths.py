@@ -1,4 +1,10 @@
-"""Tells a script the size of its job, and keeps a launch of another size from changing an existing job's length."""
+"""Tells a script the size of its job, and keeps a launch of another size from changing an existing job's length.
+
+Before `wrap` of a new job, the size comes from the launcher's ranks and torch's process group. If there is a rank for
+each process, the group counts only if the script's source has `DistributedDataParallel`, `fully_shard` or `group=`. An
+existing job keeps the size with which `epoch_steps` first counted. A script that names its job itself must resume with
+the earlier `--ranks`, and is otherwise refused.
+"""
 
 import contextlib
 import dataclasses

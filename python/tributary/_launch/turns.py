@@ -1,4 +1,9 @@
-"""Orders processes that prepare the same files. They need no job for that, and need not know of each other."""
+"""Orders processes that prepare the same files. They need no job for that, and need not know of each other.
+
+The processes lock a hidden file in TMPDIR, or in the working directory at the time of the import. Blocks may be nested
+and may start processes. The wait does not count towards the step timeout. The processes of a torch.distributed group
+keep their framework's barriers, and take no lock.
+"""
 
 import collections
 import contextlib

@@ -2,6 +2,9 @@
 
 The job has whole tensors. A shard is one range of the flattened tensor, and travels between its process and the group's
 first one. All processes of the group must call these functions together, and never within `Site.first`.
+
+The first process pushes when all shards have arrived, so a process that dies looks like a worker that died before its
+push.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 An optimizer keeps its arguments and its counters alike in attributes. The two differ in that step() changes only the
 counters. So a description also has the value of each plain attribute at `wrap`, and names those that have changed.
+
+Plain are numbers, text, None, types of tensors, enums, and tuples or lists of these, also in inner optimizers, helper
+objects and dictionaries such as `defaults`. The script's new value is taken if the attribute has never changed in the
+job. Otherwise the job keeps its own, and warns. Tensors and arrays always come from the job, functions from the script,
+and the options in `param_groups` from the loop.
 """
 
 import json

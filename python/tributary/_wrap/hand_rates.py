@@ -1,4 +1,9 @@
-"""Tells the rates that a loop sets by hand from those that its schedulers set."""
+"""Tells the rates that a loop sets by hand from those that its schedulers set.
+
+A rate that the loop sets beside a scheduler survives a restart if the loop computes it from the step or the epoch. A
+warm-up scheduler that the loop discards after the first epoch does so if it ends at the base rate. Otherwise, and after
+a rollback into that epoch, the loop gets a warning.
+"""
 
 from typing import Any, NamedTuple, Optional, Sequence
 

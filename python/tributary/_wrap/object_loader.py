@@ -1,4 +1,7 @@
-"""Gives objects the state that `object_state` has described in another process. It unpickles and imports nothing."""
+"""Gives objects the state that `object_state` has described in another process. It unpickles and imports nothing.
+
+It creates only classes of the optimizers' own packages and of the script, and none with `__del__`.
+"""
 
 import collections
 from typing import Any, Optional

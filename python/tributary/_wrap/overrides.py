@@ -1,4 +1,11 @@
-"""The weight decay and momentum of a wrapped optimizer, which the loop may change as it changes the rates."""
+"""The weight decay and momentum of a wrapped optimizer, which the loop may change as it changes the rates.
+
+SGD and RMSprop follow `weight_decay`, and `momentum` if that was above 0 when the job was created. Adam and AdamW
+follow `weight_decay` and the first of `betas`. Both also hold under SAM. A step uses the values of its lowest rank, and
+only those that differ from the job's are sent. A changed group keeps the job's values under the key `initial_options`,
+so a restarted script can load its own checkpoint before `wrap`. Under Trainer, the values come from a scheduler in
+`optimizers=`, or from a callback's `on_step_begin`.
+"""
 
 from typing import Any, NamedTuple, Optional, Sequence
 

@@ -1,4 +1,8 @@
-"""Hashes all bits of a model's parameters on their devices."""
+"""Hashes all bits of a model's parameters on their devices.
+
+With an optimizer in the workers, each process hashes before and after the update, and reloads its parameters only if
+its hash differs from rank 0's. A step then copies only the mean gradient to the device. A process group always reloads.
+"""
 
 import hashlib
 from typing import Iterator, Sequence

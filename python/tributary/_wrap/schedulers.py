@@ -1,4 +1,8 @@
-"""Keeps the learning-rate schedulers of a training loop at the job's step."""
+"""Keeps the learning-rate schedulers of a training loop at the job's step.
+
+That also holds if the script loads a scheduler from an older or newer checkpoint of its own. A restarted process
+repeats its first iteration if the job does not know yet whether a scheduler steps per epoch.
+"""
 
 import contextlib
 import copy

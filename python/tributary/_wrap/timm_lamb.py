@@ -1,4 +1,7 @@
-"""The clipping of timm's Lamb, which takes one norm over all of its parameter groups."""
+"""The clipping of timm's Lamb, which takes one norm over all of its parameter groups.
+
+With several groups, its `max_grad_norm` becomes the job's `clip`, if Lamb is the only optimizer.
+"""
 
 from typing import Any, Sequence
 

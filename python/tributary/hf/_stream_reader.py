@@ -95,7 +95,7 @@ class Reader:
         self._warn.in_launch(
             "a stream is read again",
             "the job waits while train_dataset is read again up to example %d, because %s: "
-            "docs/reference/framework-data.md lists the streams that continue at once",
+            "docs/frameworks.md says which streams continue at once",
             place.position * self._width,
             obstacle or "its saved state leads to other examples",
         )

@@ -19,6 +19,19 @@ import (
 	"tributary/job/plan"
 )
 
+// With `tributary run -n N --machines M` and N above 1, the scripts of a machine share one worker. The parameters
+// arrive once, in memory that all scripts map, and the mean of the machine's bundle leaves once. The result is bitwise
+// identical to that of separate workers. A new job has M workers, and its first step waits for each machine's
+// processes, for at most timeouts.start. The worker is named after the host, and a script's worker= names its entry
+// under "processes" in `tributary status --json`.
+//
+// If a script dies or times out, the machine's other scripts compute its ranks from the same step on, and the servers
+// notice nothing. It gets them back after its restart. The worker leaves with the last script.
+//
+// The machine holds each version of the parameters once, and a gradient buffer for each rank. Only the process that
+// creates a job copies its initial values to host memory, and the final model overwrites each process's gradient. A
+// chunk leaves when all local ranks have finished it. Equal reads that scripts make at the same time are sent once.
+
 // HostOptions configure [StartHost].
 type HostOptions struct {
 	// Connect connects to the cluster that a [Sharing.Access] names. It returns the options that all scripts of that

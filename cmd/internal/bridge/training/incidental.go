@@ -6,7 +6,8 @@ import (
 )
 
 // incidentalOptions lists the options that name outputs or a machine's resources, and so do not tell experiments
-// apart. A * stands for any leading words, and braces hold alternatives. docs/restarts.md prints this table.
+// apart. A * stands for any leading words, and braces hold alternatives.
+// So --logdir, --dataloader_num_workers and hydra.run.dir= match, and --fold, --data and --output-dim do not.
 var incidentalOptions = []struct{ kind, names string }{
 	{"output", "out output *{out,output,save,result,results}-{dir,folder,path,file} *{checkpoint,ckpt,run,work}-dir default-root-dir"},
 	{"logs and caches", "*{log,logs,logging,tensorboard,cache,tmp,temp,scratch}-{dir,folder,path,file} scratch"},

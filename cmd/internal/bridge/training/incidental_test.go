@@ -1,8 +1,6 @@
 package training
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"testing"
 )
@@ -43,18 +41,6 @@ func TestPartOfALargerJobConflictsOnlyAsAnotherElement(t *testing.T) {
 	for element, conflicts := range map[string]bool{"": false, "0": false, "1": true} {
 		if got := e.conflict(&script{Options: []string{"--data b"}, Part: true, Element: element}); (got != "") != conflicts {
 			t.Errorf("element %q: got %q", element, got)
-		}
-	}
-}
-
-func TestManualListsIncidentalOptions(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/restarts.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, row := range incidentalOptions {
-		if want := fmt.Sprintf("| %s | `%s` |", row.kind, strings.ReplaceAll(row.names, " ", "`, `")); !strings.Contains(string(page), want) {
-			t.Errorf("docs/restarts.md lacks the row\n%s", want)
 		}
 	}
 }

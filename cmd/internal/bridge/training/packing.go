@@ -9,6 +9,13 @@ import (
 	"tributary/optim"
 )
 
+// Packing halves the memory that a script shares with its worker, and the copies to and from a GPU, without changing
+// the result. The memory stays float32 in a job that does not push and pull bfloat16, could not have bundles, has
+// on_bad: null, or needs more than one gradient for an update. It does so too in a script that uses fully_shard,
+// tributary.join or a maximizing player. It becomes float32 for the rest of a process's run if a parameter or its
+// gradient gets another type, or if the script passes gradients to the session itself. If one script of a shared worker
+// needs float32, all get float32 parameters, and the others still pack their gradients.
+
 // packedTensor says where a packed region has one tensor.
 type packedTensor struct {
 	At       int  `json:"at"` // in bytes

@@ -8,6 +8,10 @@ import (
 	"tributary/job"
 )
 
+// The launcher's --step-timeout or TRIBUTARY_STEP_TIMEOUT sets the job's timeouts.step, also when it resumes, and a
+// difference from the stored value is no error. If the job has other live workers, or the script has only a worker's
+// credentials, the value applies to that process alone, with a warning.
+
 const stepTimeoutField = "timeouts.step"
 
 // stepTimeoutOfMachines is timeouts.step of a new job of --machines. It is the default timeout of gloo.

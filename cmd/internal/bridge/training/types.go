@@ -12,6 +12,17 @@ import (
 
 // A job with the encoding native rounds the parameters that its record lists as bfloat16. A script with other types
 // amends that list if it can. Otherwise its worker pulls float32, so that no wider tensor gets rounded values.
+//
+// A chunk that holds only bfloat16 parameters is narrow, and only narrow chunks travel as bfloat16: pulled parameters
+// if the servers' rounded copies fit into memory_budget, and a rank's gradient if that changes no value. A bundle's
+// mean is rounded once for every bfloat16 parameter, also in a mixed chunk, and with round_aggregate so is the
+// aggregate, before clipping. Buffers, the mean of a bundle's part, checkpoints and exports are never rounded. Neither
+// is a parameter whose grad_dtype was made wider before wrap.
+//
+// --machines sets round_aggregate for a new job if three or more machines train, or two with bundles, unless its rule
+// is external or a server has release 0.8.0. A stored job keeps its value until a script's settings change it. Jobs
+// with DiLoCo, rounds, tables or estimated gradients refuse native, and so do rules whose workers compute with the
+// parameters.
 
 // bfloat16In returns the indexes of the job's parameters that the script holds in bfloat16.
 func (q *Description) bfloat16In(rec *job.Record) (indexes []int) {

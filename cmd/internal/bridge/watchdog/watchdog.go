@@ -1,7 +1,13 @@
 // Package watchdog shows where a Python script hangs, and ends it. It runs outside of the script's process, because a
 // script that is stopped, or whose native code holds the GIL, can do neither.
 //
-// python/tributary/_base/watchdog.py is the other end of its socket; docs/reference/hangs.md describes their lines.
+// python/tributary/_base/watchdog.py is the other end of its socket; docs/internals/protocol.md describes their lines.
+//
+// The stacks are printed once for each place after a minute and ten times the median step, and again at timeouts.step.
+// The worker then gives up its ranks, and a late push does not count. A script of `tributary run` is killed with its
+// loader processes, which counts as a restart. Any other script exits with status 1, or is killed if it cannot. The
+// processes of a torch group on the first one's machine are all killed, so that their launcher restarts the group
+// whole.
 package watchdog
 
 import (

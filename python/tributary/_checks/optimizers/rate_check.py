@@ -1,4 +1,9 @@
-"""Warns of learning rates that depend on the process that computes them."""
+"""Warns of learning rates that depend on the process that computes them.
+
+The warning gives both rates if a replay, or a process's second rank, computes another rate for the same step. It also
+comes if no known scheduler explains why a restarted process's first rate moves by over ten times the last change plus 2
+%, except at an epoch's first step, or if a constant rate falls to another value than the job's first.
+"""
 
 import math
 from typing import Callable, Optional

@@ -6,6 +6,8 @@ spoiled state does not commit, and a calm step needs no further message.
 
 If all workers have such a change, all wait. The worker of rank 0 gives up first, and the others compare with it.
 A worker that has given up compares after the step.
+
+Rank 0 waits about 3 s, and the other ranks 30 s. If the halt follows the step, a checkpoint with that state is refused.
 """
 
 import time

@@ -1,6 +1,8 @@
 """Notices that a loop changes the `state` of an optimizer in the workers between two updates.
 
 The servers get that state with each update, so a restart before the next one loses the change.
+
+Changes of numbers, writes through `.data`, and changes in optimizers with `eval()` are not noticed.
 """
 
 from typing import Any, Optional, Sequence

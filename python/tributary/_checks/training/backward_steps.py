@@ -1,4 +1,8 @@
-"""Explains why a step() has no gradients, and notices a step() within a backward pass."""
+"""Explains why a step() has no gradients, and notices a step() within a backward pass.
+
+A step() with zero gradients at rate 0 and without a backward pass is no mistake, and does nothing.
+torch.distributed.checkpoint makes one at each save.
+"""
 
 import torch
 

@@ -1,4 +1,9 @@
-"""Notices what a training loop does to the model's tensors outside of the optimizer."""
+"""Notices what a training loop does to the model's tensors outside of the optimizer.
+
+Before each push it compares 64 values of each tensor, and after 2, 4, 8, … pushes all trained values. A clamp, another
+write to a parameter, and a change of a frozen parameter or of a copy of the model each get a warning with the remedy.
+Tensors that are sparse or of a subclass are not watched. The job follows a reassigned buffer by its name.
+"""
 
 import gc
 import weakref

@@ -1,4 +1,11 @@
-"""The script's side of `tributary run --drill`, which tests that a unit is the same in a restarted process."""
+"""The script's side of `tributary run --drill`, which tests that a unit is the same in a restarted process.
+
+Each process is killed just before its push. The samples of the restarted one must agree to 1e-5, and gradients and
+buffers on a GPU to 1e-2. On a device without deterministic kernels, gradients that differ by 1 % to 25 % only get a
+warning, if all else agrees. A run that never reaches one of the steps fails. A drill turns overlap off, and uses up no
+restart. It refuses steps that the job lacks or has reached, and jobs that cannot repeat a step: those with
+`recompute=False`, staleness that is not `pinned`, `on_loss: shrink`, `closing` or DiLoCo.
+"""
 
 import json
 import logging

@@ -1,4 +1,8 @@
-"""Warns of a loop that changes gradients between backward() and step(), where DDP would change their mean."""
+"""Warns of a loop that changes gradients between backward() and step(), where DDP would change their mean.
+
+It watches a process's first 8 iterations, and ignores a GradScaler's change. Under fully_shard it notices a clip only
+if that has an effect.
+"""
 
 import contextlib
 import functools

@@ -1,4 +1,8 @@
-"""Warns if a quantized base is not constant, or if the job rounds the integers of a buffer."""
+"""Warns if a quantized base is not constant, or if the job rounds the integers of a buffer.
+
+An optimizer checks when it joins, in every 15th step and in the last step. Federated clients, decentralised nodes and
+learners check everything that they send.
+"""
 
 import weakref
 from typing import Callable

@@ -1,4 +1,7 @@
-"""Warns of a tensor whose first gradient comes late, because torch would count its updates from there."""
+"""Warns of a tensor whose first gradient comes late, because torch would count its updates from there.
+
+This concerns Adam, AdamW, Adamax, NAdam, RAdam, Adafactor, and Adagrad with `lr_decay`.
+"""
 
 from typing import Optional, Sequence
 

@@ -1,4 +1,9 @@
-"""Warns of a torch optimizer that trains parameters beside a job, so that each process has a copy of its own."""
+"""Warns of a torch optimizer that trains parameters beside a job, so that each process has a copy of its own.
+
+In a job of several ranks, the warning comes once such an optimizer has stepped the same parameters in three of the
+job's steps. There is none for optimizers that the loop creates for each batch, for those of other jobs, clients and
+DiLoCo, or for a compiled step().
+"""
 
 import functools
 import sys

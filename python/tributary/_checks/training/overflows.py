@@ -1,4 +1,8 @@
-"""Notices a rank that adds nothing to the job because all its gradients overflow."""
+"""Notices a rank that adds nothing to the job because all its gradients overflow.
+
+A GradScaler and `on_bad: null` drop such gradients. A scaler's search for its first scale, and steps with `examples=0`,
+do not count.
+"""
 
 import os
 import socket

@@ -1,4 +1,10 @@
-"""Says what a new job trains, so that a user can compare it with the recipe that the script had under DDP."""
+"""Says what a new job trains, so that a user can compare it with the recipe that the script had under DDP.
+
+The leader prints the line after the first step, also under Trainer, Lightning and DiLoCo without fragments. The batches
+are those that the loop took for one rank. The line leaves out what the job cannot know: the examples and epochs of a
+stream, the examples if batches differ in size, and all three if the loop has its own batches. With several rates it
+gives the lowest and the highest.
+"""
 
 import contextlib
 import sys

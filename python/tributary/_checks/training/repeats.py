@@ -2,6 +2,10 @@
 
 Each process notes a checksum of each unit's first batch in the launcher's folder. A process that fetches the same rank
 and step later, after a restart, a takeover or a rollback, compares its own.
+
+The checksum samples tensors on the CPU, arrays, numbers and texts, also within containers, and no batch is read twice
+for it. The check misses a rank that moves to another machine, a new launch, and a process that dies between its push
+and its next batch. It is off in jobs that cannot repeat a step.
 """
 
 import contextlib

@@ -1,4 +1,9 @@
-"""The last part of a drill: the leading process is killed alone, stays away for some steps, and rejoins."""
+"""The last part of a drill: the leading process is killed alone, stays away for some steps, and rejoins.
+
+It stays away until the next epoch has begun or 50 steps have passed; with `Optimizer.loader` only the steps count.
+Until three steps after it has rejoined, a crash, a refusal or a warning about rates fails the run. The takeover is
+skipped with one process, fewer than four steps left, a process group, two jobs in one loop, or `on_loss: wait`.
+"""
 
 import json
 import logging
