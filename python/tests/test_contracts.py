@@ -5,6 +5,9 @@ import importlib.util
 import inspect
 import pathlib
 import re
+import subprocess
+import sys
+import tempfile
 import types
 import unittest
 from unittest import mock
@@ -12,26 +15,24 @@ from unittest import mock
 import torch
 
 import tributary
+import used_names
 from tributary._base.once import WarnOnce
-from tributary._frameworks.contract import missing_names
+from tributary._frameworks import csv_logs, first_process, private_names
 
-# The first tested version of torch that has them, the module, the class, and the names. The package reads most of them
-# with a default or only writes them, so nothing else would show that torch has renamed one.
-TORCH = [
-    ("1.13", "torch", "Tensor", "_version"),
-    ("1.13", "torch.autograd", "Variable", "_execution_engine"),
-    ("1.13", "torch.optim.lr_scheduler", "", "_LRScheduler"),
-    ("1.13", "torch.optim.lr_scheduler", "SequentialLR", "_schedulers"),
-    ("1.13", "torch.cuda.amp", "GradScaler", "_enabled _per_optimizer_states"),
-    ("1.13", "torch._utils", "", "_flatten_dense_tensors"),
-    ("1.13", "torch.nn.modules.module", "", "_global_forward_hooks _global_forward_pre_hooks"),
-    ("2.6", "torch.optim.optimizer", "", "_global_optimizer_pre_hooks"),
-    ("2.6", "torch.optim", "Optimizer", "_optimizer_step_pre_hooks"),
-    ("2.6", "torch.nn", "Module", "_compiled_call_impl"),
-    ("2.6", "torch._C", "", "DisableTorchFunctionSubclass"),
-    ("2.6", "torch._dynamo.eval_frame", "OptimizedModule", "_orig_mod"),
-    ("2.6", "torch.distributed.tensor", "DTensor", "_local_tensor"),
-]
+PACKAGE = pathlib.Path(tributary.__file__).parent
+IS_CHECKED = torch.__version__ >= private_names.SINCE["torch"]
+
+# The private names that need no contract, by the reason.
+EXEMPT = {
+    "of Python": "_args_from_interpreter_flags _asdict _current_frames _exit _getframe _initializing _inst _make",
+    "of numpy, tqdm and datasets": "_rand _instances _distributed _ex_iterable",
+    "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _tributary_length_reads _warned_ _write_rows",
+    "only of releases of torch that cannot change": "_LRScheduler _step_count _with_counter",
+    "left out of an optimizer's state, which would save or refuse it under another name": """
+        _distributed_c10d _optimizer_load_state_dict_post_hooks _optimizer_load_state_dict_pre_hooks _optimizer_state_dict_post_hooks
+        _optimizer_state_dict_pre_hooks _warned_capturable_if_run_uncaptured _zero_grad_profile_name""",
+    "an override under another name gets the warning of methods that do not run": "_run_epoch",
+}
 
 
 def renamed(name):
@@ -40,30 +41,82 @@ def renamed(name):
     return mock.patch("inspect.getsource", lambda module: getsource(module).replace(name, f"{name}_v2"))
 
 
-def private_names(*files):
-    return {name for file in files for name in re.findall(r"(?<=[\w)]\.)_[a-z]\w+", pathlib.Path(file).read_text())}
+def listed(*adapters):
+    """Returns the names in the contracts of the package and of some adapters, and those that need none."""
+    texts = [f"{module} {use.owner} {use.names}" for module, uses in private_names.USES.items() for use in uses]
+    names = set(re.findall(r"\w+", " ".join([*texts, *EXEMPT.values()])))
+    return names.union(csv_logs.LOGGER, csv_logs.WRITER, ["_ExperimentWriter"], *map(contract_of, adapters))
 
 
-def unlisted(adapter, framework_files, *contracts):
+def contract_of(adapter):
+    """Reads the names from the file, which cannot be imported without its framework."""
+    return used_names.in_file(PACKAGE / adapter / "_contract.py").used
+
+
+def unlisted(adapter, framework_files):
     """Returns the private names that an adapter shares with its framework, and that no contract has."""
-    shared = private_names(*pathlib.Path(adapter.__file__).parent.glob("*.py")) & private_names(*framework_files)
-    return shared - {name for contract in contracts for names in contract.names.values() for name in names}
+    theirs = {name for file in framework_files for name in re.findall(r"(?<=[\w)]\.)_[a-z]\w+", pathlib.Path(file).read_text())}
+    return used_names.in_folder(PACKAGE / adapter).used & theirs - listed(adapter)
 
 
-class Torch(unittest.TestCase):
-    def test_private_names(self):
-        for since, path, cls, names in TORCH:
-            if torch.__version__ >= since:  # Torch's version compares as a version, and not as a text.
-                module = importlib.import_module(path)
-                self.assertEqual(missing_names(getattr(module, cls) if cls else module, names.split()), [], path)
-        of_modules = "_buffers _modules _non_persistent_buffers_set _save_to_state_dict _load_from_state_dict"
-        self.assertEqual(missing_names(torch.nn.Module(), of_modules.split()), [])
+class Source(unittest.TestCase):
+    """A new private name belongs in _frameworks/private_names.py, or in the _contract.py of its adapter."""
 
-    def test_torch_reads_the_marks_on_an_optimizer(self):
-        scaler = inspect.getsource(torch.cuda.amp.GradScaler.step)
-        for name in ["_step_supports_amp_scaling"] + ["found_inf", "grad_scale"] * (torch.__version__ >= "2.0"):
-            self.assertRegex(scaler, rf"optimizer(\.|, \"){name}\b")
-        self.assertRegex(inspect.getsource(torch.optim.lr_scheduler._LRScheduler.step), r"_opt_called|optimizer\._step_count")
+    def test_names_that_the_package_does_not_define(self):
+        names = used_names.in_folder(PACKAGE)
+        self.assertEqual(names.used - names.defined - listed("hf", "lightning"), set())
+
+    @unittest.skipUnless(IS_CHECKED, "NOT RUN: this version of torch is not checked")
+    def test_names_that_torch_has_too(self):
+        optimizer = torch.optim.SGD([torch.zeros(1)], 1)
+        objects = (torch.zeros(1), torch.nn.Module(), optimizer, torch.optim.lr_scheduler.StepLR(optimizer, 1), torch.utils.data.DataLoader([0]))
+        theirs = {name for x in objects for name in dir(x)}
+        self.assertEqual(used_names.in_folder(PACKAGE).used & theirs - listed(), set())
+
+    def test_exempt_names_are_in_use(self):
+        self.assertEqual(set(" ".join(EXEMPT.values()).split()) - used_names.in_folder(PACKAGE).used, set())
+
+    def test_every_kind_of_use_is_found(self):
+        names = used_names.in_text("""
+from torch._a import _b
+import torch._c
+class Own(torch.nn.Module):
+    def _d(self):
+        self._e = getattr(x._f, "_g.public", None) or torch._h.Inner.public(_i=self._j)
+""")
+        self.assertEqual(names.used, {f"_{letter}" for letter in "abcdefghij"} | {"Inner"})
+        self.assertEqual(names.defined, {"_d", "_e"})
+
+
+class Checks(unittest.TestCase):
+    def warnings(self, *modules):
+        """Returns the names and the feature of each warning about some modules."""
+        with mock.patch("tributary._frameworks.contract._warn", WarnOnce()), mock.patch("tributary._base.once.log") as log:
+            for name in modules:
+                private_names.check(name, sys.modules[name])
+        return [call.args[3:] for call in log.warning.call_args_list]
+
+    def test_the_installed_versions_get_no_warning(self):
+        installed = [name for name in private_names.USES if importlib.util.find_spec(name.partition(".")[0])]
+        for name in installed if IS_CHECKED else ["torch"]:
+            importlib.import_module(name)
+            self.assertEqual(self.warnings(name), [])
+
+    @unittest.skipUnless(IS_CHECKED, "NOT RUN: this version of torch is not checked")
+    def test_renamed_attributes_get_one_warning(self):
+        text_of = private_names._text_of
+        with mock.patch.object(private_names, "_text_of", lambda file: re.sub(r"_enabled|found_inf", r"_new\g<0>", text_of(file))):
+            self.assertEqual(self.warnings("torch", "torch"), [("amp.GradScaler._enabled, amp.GradScaler.found_inf", "steps under a GradScaler")])
+        with mock.patch.object(private_names, "_text_of", lambda file: ""):
+            self.assertEqual(self.warnings("torch"), [])
+
+    def test_a_later_import_is_checked(self):
+        script = "import tributary, sys; sys.path.insert(0, sys.argv[1]); import lightning_fabric"
+        for version, warns in ("9.0.0rc1", True), ("2.4.0", False):
+            with tempfile.TemporaryDirectory() as folder:
+                pathlib.Path(folder, "lightning_fabric.py").write_text(f"__version__ = {version!r}")
+                log = subprocess.run([sys.executable, "-c", script, folder], capture_output=True, text=True, check=True).stderr
+            self.assertEqual(bool(re.search("lacks wrappers._FabricDataLoader, .* the check of prepared", log)), warns, log)
 
 
 @unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
@@ -89,7 +142,7 @@ class Transformers(unittest.TestCase):
     def test_the_contract_is_complete(self):
         files = [inspect.getfile(self.transformers.Trainer)]
         own = {"_tr_loss"}  # The adapter passes this one as an argument, so transformers need not know it.
-        self.assertEqual(unlisted(tributary.hf, files, self.contract.CONTRACT, self.contract.COUNTING_TOKENS) - own, set())
+        self.assertEqual(unlisted("hf", files) - own, set())
 
 
 @unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")
@@ -105,8 +158,6 @@ class Lightning(unittest.TestCase):
                 tributary.lightning.adopt(self.trainer(), "never-joined")
 
     def test_names_of_single_features_get_a_warning(self):
-        from tributary._frameworks import csv_logs, first_process
-
         logger = importlib.import_module("pytorch_lightning").loggers.CSVLogger("never-written")
         del logger._version
         with self.assertLogs("tributary") as logs, mock.patch("tributary._frameworks.contract._warn", WarnOnce()):
@@ -123,5 +174,4 @@ class Lightning(unittest.TestCase):
                  trainer.fit_loop.epoch_loop._results, pl.callbacks.Timer(), trainer.checkpoint_callback)
         files = [inspect.getfile(type(x)) for x in parts]
         own = {"_batch", "_run", "_save_checkpoint"}  # The classes of the adapter have members of these names too.
-        contracts = tributary.lightning._contract
-        self.assertEqual(unlisted(tributary.lightning, files, contracts.CONTRACT, contracts.EVALUATION, contracts.KEPT_STATE) - own, set())
+        self.assertEqual(unlisted("lightning", files) - own, set())

@@ -31,9 +31,8 @@ def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> li
     """
     if not metric and not any("initial_lr" in g for g in groups):  # every other scheduler adds this key
         return []
-    base: Any = (
-        lr_scheduler.ReduceLROnPlateau if metric else getattr(lr_scheduler, "LRScheduler", lr_scheduler._LRScheduler)
-    )
+    of_steps = getattr(lr_scheduler, "LRScheduler", None) or lr_scheduler._LRScheduler
+    base: Any = lr_scheduler.ReduceLROnPlateau if metric else of_steps
     ours = {id(g) for g in groups}
 
     def search() -> list[Any]:
