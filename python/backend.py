@@ -17,7 +17,7 @@ import project
 import wheel
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE / "go" if (HERE / "go").is_dir() else HERE.parent  # A source archive has the Go module in the folder go.
+ROOT = project.ROOT
 
 
 def _system() -> str:
@@ -91,6 +91,7 @@ def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:
     own = [HERE / name for name in ("pyproject.toml", "README.md", "backend.py", "project.py", "wheel.py")] + project.package_files()
     files = {str(path.relative_to(HERE)): path.read_bytes() for path in own}
     files.update({f"go/{path.resolve().relative_to(ROOT)}": path.read_bytes() for path in _go_sources()})
+    files.update({f"go/{name}": page.read_bytes() for name, page in project.manual_files().items()})
     files.update({"go/COMMIT": _commit().encode(), "PKG-INFO": project.core_metadata(wheel.VERSION).encode()})
     top = f"tributary_ps-{wheel.VERSION}"
     os.makedirs(sdist_directory, exist_ok=True)

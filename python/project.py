@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE / "go" if (HERE / "go").is_dir() else HERE.parent  # A source archive has the Go module in the folder go.
 
 # The header of the core metadata for each key that holds a text or a list of texts.
 _HEADERS = {
@@ -54,6 +55,12 @@ def core_metadata(version: str) -> str:
 def package_files() -> list[pathlib.Path]:
     """Returns the source files of the package, and the marker that tells type checkers to read them."""
     return sorted([*HERE.glob("tributary/**/*.py"), HERE / "tributary" / "py.typed"])
+
+
+def manual_files() -> dict[str, pathlib.Path]:
+    """Returns the README and the pages of the manual, by their paths in a clone. Messages and docstrings name them."""
+    pages = sorted([*ROOT.glob("README.md"), *ROOT.glob("docs/**/*.md")])
+    return {page.relative_to(ROOT).as_posix(): page for page in pages}
 
 
 def entry_points() -> str:

@@ -44,6 +44,7 @@ def server_of(worker):
 def build(worker, out, system, version):
     info = f"tributary_ps-{version}.dist-info"
     files = {p.relative_to(project.HERE).as_posix(): (p.read_bytes(), 0o644) for p in project.package_files()}
+    files.update({f"tributary/{name}": (page.read_bytes(), 0o644) for name, page in project.manual_files().items()})
     files["tributary/bin/worker"] = (pathlib.Path(worker).read_bytes(), 0o755)
     server = server_of(worker)
     if server:

@@ -31,6 +31,34 @@ func output(t *testing.T, args ...string) string {
 	return string(out)
 }
 
+// usageError runs a command line that must exit with status 2 and print only to standard error, and returns that text.
+func usageError(t *testing.T, args ...string) string {
+	t.Helper()
+	c := exec.Command(os.Args[0], args...)
+	c.Env = append(os.Environ(), "PS_TEST_MAIN=1")
+	var stderr strings.Builder
+	c.Stderr = &stderr
+	if out, err := c.Output(); c.ProcessState.ExitCode() != 2 || len(out) > 0 {
+		t.Errorf("ps %v: got %v and the output %q, want status 2 and no output", args, err, out)
+	}
+	return stderr.String()
+}
+
+func TestNoArgumentsPrintTheHelp(t *testing.T) {
+	if got, want := usageError(t), output(t, "--help"); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
+func TestUnknownCommandsGetASuggestion(t *testing.T) {
+	for line, want := range map[string]string{"train x.py": "run", "src/x.py --lr 1": "run", "drian ps-1": "drain"} {
+		got := usageError(t, strings.Fields(line)...)
+		if !strings.Contains(got, `"`+want+`"`) || want == "run" && strings.Contains(got, "drain") {
+			t.Errorf("ps %s: got %q, want the suggestion %s", line, got, want)
+		}
+	}
+}
+
 func TestHelpAndVersionCommands(t *testing.T) {
 	for command, flag := range map[string]string{"help": "--help", "help run": "run --help", "help bench step": "bench step --help", "version": "--version"} {
 		if got, want := output(t, strings.Fields(command)...), output(t, strings.Fields(flag)...); got != want || got == "" {
@@ -39,10 +67,10 @@ func TestHelpAndVersionCommands(t *testing.T) {
 	}
 }
 
-func TestOverviewHasEveryCommandInFourGroups(t *testing.T) {
+func TestOverviewHasEveryCommandInAGroup(t *testing.T) {
 	text := output(t, "--help")
-	groups := regexp.MustCompile(`(?m)^\w+:$`).FindAllString(text, -1)
-	if want := []string{"Examples:", "Train:", "Operate:", "Research:", "Measure:"}; !slices.Equal(groups, want) || !strings.Contains(text, "PyTorch") {
+	groups := regexp.MustCompile(`(?m)^[\w ]+:$`).FindAllString(text, -1)
+	if want := []string{"Examples:", "Train:", "Operate a job:", "Operate a cluster:", "Research:", "Measure:"}; !slices.Equal(groups, want) || !strings.Contains(text, "PyTorch") {
 		t.Errorf("the headings are %q, want %q and a line on PyTorch:\n%s", groups, want, text)
 	}
 	for _, c := range kong.Must(&grammar{}).Model.Children {

@@ -51,6 +51,14 @@ class Wheel(unittest.TestCase):
         run = subprocess.run([sys.executable, ROOT / "examples" / "numpy" / "digits.py"], env=env, cwd=self.dir, capture_output=True, text=True, timeout=100)
         self.assertRegex(run.stdout, "accuracy 0.[89]", run.stderr)
 
+    def test_help_names_installed_pages(self):
+        site = self.install().resolve()
+        for command, page in ("--help", "pytorch.md"), ("fields", "reference/strategies.md"):
+            text = subprocess.check_output([site / "tributary" / "bin" / "tributary", command], cwd=self.dir, text=True)
+            paths = re.findall(r"[^\s(]+\.md", text)
+            self.assertIn(str(site / "tributary" / "docs" / page), paths)
+            self.assertEqual([path for path in paths if not (self.dir / path).is_file()], [])
+
     def shell(self):
         """Returns a function that runs commands in an empty folder and a fresh environment. That has this one's numpy and torch, and nothing of ours."""
         if not importlib.util.find_spec("pip"):
@@ -102,6 +110,7 @@ class Wheel(unittest.TestCase):
         run = self.shell()
         run("pip install ../tributary_ps-*.tar.gz")
         self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")
+        self.assertIn("site-packages/tributary/docs/README.md", run("tributary --help"))
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
         extras = ('torch>=1.13; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
                   'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"')

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/internal/shell"
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/job/jobfile"
 )
 
@@ -19,7 +19,12 @@ type FieldsCmd struct {
 }
 
 // Run prints the fields.
-func (c *FieldsCmd) Run() error { return c.print(os.Stdout) }
+func (c *FieldsCmd) Run() error {
+	if c.JSON {
+		return c.print(os.Stdout)
+	}
+	return c.print(cli.Out)
+}
 
 func (c *FieldsCmd) print(w io.Writer) error {
 	all := matching(jobfile.Fields(), strings.TrimSuffix(c.Prefix, "."))
@@ -36,7 +41,7 @@ func (c *FieldsCmd) print(w io.Writer) error {
 		if can := f.OnResume(); can != "" {
 			f.Range += " (can change on resume: " + can + ")"
 		}
-		if _, err := fmt.Fprintf(w, "%s: %s\n    %s\n    %s\n", f.Path, f.Default, f.Range, shell.Named(f.Meaning)); err != nil {
+		if _, err := fmt.Fprintf(w, "%s: %s\n    %s\n    %s\n", f.Path, f.Default, f.Range, f.Meaning); err != nil {
 			return err
 		}
 	}

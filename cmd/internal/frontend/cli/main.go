@@ -4,18 +4,15 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
 
 	"tributary/internal/shell"
-	"tributary/job/jobfile"
 )
 
 // Exit codes.
@@ -26,37 +23,6 @@ const (
 	exitSignal  = 128 // plus the signal's number, as in shells
 	exitAborted = 130 // after a second Ctrl-C
 )
-
-// noValue matches the parser's error for a flag at the end of the line that lacks its value.
-var noValue = regexp.MustCompile(`: expected .* but got "EOL" \(<EOL>\)$`)
-
-// unknownFlag matches the parser's error for a flag that the command does not have.
-var unknownFlag = regexp.MustCompile(`^unknown flag --([a-z_-]+)`)
-
-// misread returns the message for a command line that cannot be parsed. If an unknown flag is a field of the job, the
-// message suggests --set.
-func misread(err error) string {
-	text := noValue.ReplaceAllString(err.Error(), ": wants a value")
-	flag, bad := unknownFlag.FindStringSubmatch(text), new(kong.ParseError)
-	if flag == nil || !errors.As(err, &bad) || bad.Context.Selected() == nil {
-		return text
-	}
-	field := jobfile.FieldFor(flag[1])
-	if field != "" && slices.ContainsFunc(bad.Context.Selected().Flags, func(f *kong.Flag) bool { return f.Name == "set" }) {
-		return fmt.Sprintf("%s: a field of the job: --set %s=…", flag[0], field)
-	}
-	return text
-}
-
-// commandOf returns the program's name, followed by the part of the command that was parsed before err.
-func commandOf(name string, err error) string {
-	if bad := new(kong.ParseError); errors.As(err, &bad) {
-		if command := bad.Context.Selected(); command != nil {
-			return name + " " + command.Path()
-		}
-	}
-	return name
-}
 
 // Main parses args into grammar, runs the selected command and returns the exit code. A command's Run method may take a
 // context.Context. The first SIGINT, SIGTERM or SIGHUP cancels that context, and a second Ctrl-C exits the process.
@@ -98,7 +64,7 @@ func Main(name, about string, grammar any, args []string) int {
 	takeOldNames(os.Stderr)
 	k, err := parse(p, asHelpFlag(args))
 	if err != nil {
-		Say(os.Stderr, name, fmt.Errorf("%s; see %s --help", misread(err), commandOf(source, err)))
+		reportUsage(name, source, args, err)
 		return exitUsage
 	}
 	err = outcome(ctx, k.Run())
@@ -133,11 +99,11 @@ func Say(w io.Writer, name string, err error) {
 var Out io.Writer = named{os.Stdout}
 
 // named is a writer that replaces "tributary" in text such as "tributary status" with the name by which the user
-// started the program. It misses a command that is split across two calls of Write.
+// started the program, and completes the paths of the manual's pages. It misses what is split across two calls of Write.
 type named struct{ io.Writer }
 
 func (w named) Write(b []byte) (int, error) {
-	if _, err := io.WriteString(w.Writer, shell.Named(string(b))); err != nil {
+	if _, err := io.WriteString(w.Writer, locatePages(shell.Named(string(b)), installedRoot())); err != nil {
 		return 0, err
 	}
 	return len(b), nil
