@@ -255,7 +255,7 @@ func (c *column) slip() string {
 		return fmt.Sprintf("has %d cells that are infinite or too large for a float32, the first in line %d: %q; make them missing, in pandas with "+
 			"replace([numpy.inf, -numpy.inf], numpy.nan), or leave the column out with data.ignore", c.huge, c.hugeLine, c.firstHuge)
 	}
-	return fmt.Sprintf("has numbers, but for %d cells, the first in line %d: %q; mend them, or leave the column out with data.ignore", c.strangers(), c.wordLine, c.word)
+	return fmt.Sprintf("has numbers, but for %d cells, the first in line %d: %q; fix them, or leave the column out with data.ignore", c.strangers(), c.wordLine, c.word)
 }
 
 // doubts are the problems with the words and numbers of a column that is used.

@@ -344,7 +344,7 @@ func (c *column) decideDates() (verdict, bool) {
 	}
 	switch {
 	case s.others > 0:
-		out.refusal = fmt.Sprintf("has dates, but for %d cells, the first in line %d: %q; mend them", strangers, s.otherLine, s.other)
+		out.refusal = fmt.Sprintf("has dates, but for %d cells, the first in line %d: %q; fix them", strangers, s.otherLine, s.other)
 	case strangers > 0:
 		out.refusal = fmt.Sprintf("has dates, but %d cells are plain numbers: write them as YYYY-MM-DD", strangers)
 	}

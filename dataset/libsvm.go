@@ -106,7 +106,7 @@ func (l *sparseLine) parse(text string, weighted bool) error {
 	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.at, b.at) })
 	for i := range l.entries[1:] {
 		if at := l.entries[i].at; at == l.entries[i+1].at {
-			return fmt.Errorf("index %d stands there twice", at)
+			return fmt.Errorf("index %d occurs twice", at)
 		}
 	}
 	return nil

@@ -301,7 +301,7 @@ func (t *rowReader) next() ([]string, error) {
 // openQuote names the likely cause if a row with the wrong number of cells spans several lines.
 func openQuote(row []string) string {
 	if slices.ContainsFunc(row, func(cell string) bool { return strings.Contains(cell, "\n") }) {
-		return ": a cell goes on in the next lines; is a quote left open?"
+		return ": a cell continues in the next lines; is a quote left open?"
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ func (t *Task) Warnings() (all []string) {
 	d, _ := objective.Lookup(t.Spec.Loss.Rule)
 	if o := &t.Spec.Optimizer; d.Signed {
 		if r, err := optim.New[float32](o.Rule, o.Hyper); err == nil && r.Spec().NeedsLoss && r.Spec().LeastLoss >= 0 {
-			all = append(all, fmt.Sprintf("objective: %s falls below 0, where %s stops descending: want another update rule, or a lower bound if it has one (tributary rules %[2]s)", d.Name, o.Rule))
+			all = append(all, fmt.Sprintf("objective: %s falls below 0, where %s stops descending: want another optimizer, or a lower bound if it has one (tributary rules %[2]s)", d.Name, o.Rule))
 		}
 	}
 	if client := t.Spec.Data.Client; client != "" && t.Parts == nil {

@@ -18,7 +18,7 @@ import (
 func (d *coordDriver) unreadable(ctx context.Context, from *store.Decided, why error) error {
 	name := d.job.rec.Name
 	d.job.log.Error("the coordinator cannot read the job's decisions and is waiting", "err", why)
-	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
+	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot continue: %v", why),
 		Hint: "If a newer version wrote it, run that version. Otherwise discard the record and resume from the latest checkpoint:", Command: "tributary resume " + name})
 	select {
 	case <-d.wake:

@@ -48,7 +48,7 @@ var (
 	moves          = metric("job_rank_moves_total", "counter", "Ranks reassigned from one worker to another.", Label)
 
 	absentMachines = metric("run_absent_machines", "gauge", "Machines of the list that this launcher does not hear.")
-	neededMachines = metric("job_needed_machines", "gauge", "Absent machines for which the job stands; 0 while it can continue. Only launchers export it.", Label)
+	neededMachines = metric("job_needed_machines", "gauge", "Absent machines that have stalled the job; 0 while it can continue. Only launchers export it.", Label)
 
 	embeddingRows  = metric("job_embedding_rows", "gauge", "Rows of an embedding table, without expired ones: the first 16 tables by name, and (other) for the rest.", Label, "table")
 	embeddingBytes = metric("job_embedding_bytes", "gauge", "Memory of the rows of all embedding tables.", Label)

@@ -35,7 +35,7 @@ var (
 	ErrPortInUse = errors.New("port in use")
 	// ErrStoreInUse is wrapped by Start when another broker runs on the store
 	// directory. Starting again is safe; it helps once that broker is gone.
-	ErrStoreInUse = errors.New("store directory in use")
+	ErrStoreInUse = errors.New("store folder in use")
 	// ErrOpenToAll is returned by Start for a host that other machines can
 	// reach and no credentials. Retrying does not help.
 	ErrOpenToAll = errors.New("refusing to listen beyond this machine without credentials; use --keys, a token or a user and password, or listen on 127.0.0.1")
@@ -281,7 +281,7 @@ func (b *Broker) explain(msg string) error {
 	return errors.New(msg)
 }
 
-// openStore makes and locks the store directory.
+// openStore makes and locks the store folder.
 func (b *Broker) openStore() error {
 	if b.opts.StoreDir == "" {
 		dir, err := os.MkdirTemp("", "tributary-broker-")
@@ -291,7 +291,7 @@ func (b *Broker) openStore() error {
 		b.opts.StoreDir, b.remove = dir, dir
 	}
 	if err := os.MkdirAll(b.opts.StoreDir, 0o700); err != nil {
-		return fmt.Errorf("store directory: %w", err)
+		return fmt.Errorf("store folder: %w", err)
 	}
 	if err := b.lockStore(); err != nil {
 		return err
@@ -310,22 +310,22 @@ func (b *Broker) openStore() error {
 	return writeSynced(filepath.Join(b.opts.StoreDir, accountFile), []byte(b.opts.Keys.Account+"\n"))
 }
 
-// lockStore locks the store directory. Two servers would silently corrupt one store, and NATS itself takes no lock.
+// lockStore locks the store folder. Two servers would silently corrupt one store, and NATS itself takes no lock.
 func (b *Broker) lockStore() error {
 	dir := b.opts.StoreDir
 	b.lock = flock.New(filepath.Join(dir, "broker.lock"), flock.SetFlag(os.O_CREATE|os.O_RDWR))
 	switch locked, err := b.lock.TryLock(); {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("store directory %s is not writable: %w", dir, err)
+		return fmt.Errorf("store folder %s is not writable: %w", dir, err)
 	case err != nil:
-		return fmt.Errorf("store directory %s cannot be locked: %w; choose a folder on a local disk", dir, err)
+		return fmt.Errorf("store folder %s cannot be locked: %w; choose a folder on a local disk", dir, err)
 	case !locked:
-		return fmt.Errorf("%w: %s; stop the other broker or choose another directory", ErrStoreInUse, dir)
+		return fmt.Errorf("%w: %s; stop the other broker or choose another folder", ErrStoreInUse, dir)
 	}
 	return nil
 }
 
-// storeEntries are the files and folders that tie a store directory to the flags of its first start.
+// storeEntries are the files and folders that tie a store folder to the flags of its first start.
 var storeEntries = []string{server.JetStreamStoreDir, memberFile, accountFile, accountsDir}
 
 // closeStore unlocks the store. After a failed first start it empties it again, so that other flags can be tried.

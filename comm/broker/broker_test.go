@@ -154,7 +154,7 @@ func TestStartRefuses(t *testing.T) {
 		{"port held by a listener", Options{Port: l.Addr().(*net.TCPAddr).Port}, ErrPortInUse, "choose another port"},
 		{"port held by a broker", Options{Port: port(t, held)}, ErrPortInUse, "choose another port"},
 		{"store in use", Options{StoreDir: held.opts.StoreDir}, ErrStoreInUse, held.opts.StoreDir},
-		{"store is a file", Options{StoreDir: file}, nil, "store directory"},
+		{"store is a file", Options{StoreDir: file}, nil, "store folder"},
 		{"open to all", Options{Host: "0.0.0.0"}, ErrOpenToAll, "credentials"},
 		{"open to all by name", Options{Host: "example.org"}, ErrOpenToAll, "credentials"},
 		{"user without password", Options{User: "u"}, nil, "go together"},

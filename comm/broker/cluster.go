@@ -20,7 +20,7 @@ import (
 	"tributary/comm"
 )
 
-// ErrOtherCluster is wrapped by Start if the store directory belongs to another cluster, another broker of this
+// ErrOtherCluster is wrapped by Start if the store folder belongs to another cluster, another broker of this
 // cluster, or a standalone broker. The store is not modified.
 var ErrOtherCluster = errors.New("the store of another broker")
 
@@ -103,7 +103,7 @@ func StoreCluster(dir string) (name string) {
 	return name
 }
 
-// claimStore records that the store directory belongs to this broker, or returns an error if it belongs to another.
+// claimStore records that the store folder belongs to this broker, or returns an error if it belongs to another.
 // NATS would otherwise delete data that its cluster does not know, or serve one replica as the whole store.
 func (o Options) claimStore() error {
 	const alone = "a broker without a cluster"

@@ -71,7 +71,7 @@ func (b *Broker) cannotStore() error {
 	return fmt.Errorf("the broker cannot store: %s (%s)", why, b.opts.StoreDir)
 }
 
-// tryDisk tests for free disk space by writing and removing a file in the store directory.
+// tryDisk tests for free disk space by writing and removing a file in the store folder.
 func (b *Broker) tryDisk() error {
 	name := filepath.Join(b.opts.StoreDir, "room")
 	return errors.Join(writeSynced(name, make([]byte, room)), os.Remove(name))

@@ -163,7 +163,7 @@ staleness: -2
 		`line 15: on_loss: "shrinc" is none of reassign, wait, shrink: did you mean "shrink"?`,
 		`line 16: timeouts.worker: want a duration such as 500ms, 2s or 1m30s, got "2"`,
 		`line 17: memory_budget: want an amount of memory such as 512MiB or 2GiB, got "lots"`,
-		`line 18: steps: stands here twice, first in line 4`,
+		`line 18: steps: occurs twice, first in line 4`,
 		`line 19: staleness: got -2, want -1 to 1024`,
 	}
 	if err == nil || !errors.Is(err, job.ErrSpec) {

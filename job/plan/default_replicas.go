@@ -53,7 +53,7 @@ func (p *Pipeline) explainOneReplica(row func(name, format string, args ...any))
 	}
 	bytes, whyNot := p.DefaultReplicas(true)
 	if whyNot == "" {
-		whyNot = fmt.Sprintf("the job set replicas itself, already existed, or has a listed machine that does not train or lacks %s of memory", Rounded(bytes))
+		whyNot = fmt.Sprintf("the job set replicas itself, already existed, or has a machine in --machines that does not train or lacks %s of memory", Rounded(bytes))
 	}
 	row("backups", "none; replicas: 2 adds them\ntributary run --machines has not chosen them, because %s", whyNot)
 }

@@ -72,7 +72,7 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	}
 	tooFewRegistered := x.cfg.Registration.MinAvailable > len(x.numbers)
 	if n := x.available(); (tooFewRegistered || n >= x.cfg.Patience.Quorum) && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
-		w.Hint += fmt.Sprintf("To go on with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
+		w.Hint += fmt.Sprintf("To continue with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
 	}
 	if x.cfg.Own {
 		w.Hint += watch.OwnClients + "."

@@ -72,7 +72,7 @@ func (h *Hub) refusal(s *seat, m *wire.Message) (wire.Code, string) {
 	case s == nil:
 		return wire.ErrForbidden, fmt.Sprintf("%q is not among the sites of run_server: use a name from its argument sites=, or append this one there and resume the run", m.Worker)
 	case m.Rank != 0 && int(m.Rank-1) != s.number:
-		return wire.ErrForbidden, fmt.Sprintf("%q has number %d, its place in the sites of run_server, and asks for number %d: pass number=%[2]d, or leave it out", s.name, s.number, m.Rank-1)
+		return wire.ErrForbidden, fmt.Sprintf("%q has number %d, its position in the sites of run_server, and asks for number %d: pass number=%[2]d, or leave it out", s.name, s.number, m.Rank-1)
 	case s.process.nonce != 0 && s.process.nonce != m.Incarnation && m.Replace == 0 && h.now()-s.process.heard < h.opts.Timeout:
 		return wire.ErrNameInUse, fmt.Sprintf("another process is connected as %q: end it, or pass replace=True", s.name)
 	}

@@ -32,7 +32,7 @@ func (c *RemoveCmd) Run(ctx context.Context) error {
 			err = admin.RemoveSite(ctx, link.NATS(), rec, c.Site, true)
 		}
 		if err == nil {
-			fmt.Fprintf(cli.Out, "%s is removed from job %q, and a new site can take its place; its earlier updates stay in the model\n", c.Site, c.Job)
+			fmt.Fprintf(cli.Out, "%s is removed from job %q, and a new site can replace it; its earlier updates stay in the model\n", c.Site, c.Job)
 		}
 		return err
 	})

@@ -38,22 +38,22 @@ func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	}
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if s.Steps == 0 { // This machine has no record of the job.
-		fmt.Fprintf(w, "job\t%s: %s\n", s.Job, standing)
+		fmt.Fprintf(w, "job\t%s: %s\n", s.Job, stalled)
 		c.verdict(w, &s, nil)
 		return w.Flush()
 	}
-	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, standing, s.Step, s.Steps)
+	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, stalled, s.Step, s.Steps)
 	c.verdict(w, &s, nil)
 	printRecovery(w, &s, wordsOf(nil))
 	return w.Flush()
 }
 
-// standing replaces the state of a job that stands, except in JSON.
-const standing = "standing still"
+// stalled replaces the state of a job that waits for absent machines, except in JSON.
+const stalled = "stalled"
 
 func stateInWords(s *watch.Status) string {
 	if s.Stands() || len(s.NeededMachines) > 0 {
-		return standing
+		return stalled
 	}
 	return s.State
 }

@@ -48,7 +48,7 @@ func TestPathsInJobFile(t *testing.T) {
 	writeFiles(t, "project/job.yaml", "data: lost.csv")
 	c := brief("run")
 	c.File = "project/job.yaml"
-	wantLine(t, c.Run(t.Context()), "lost.csv", "looked in the working directory "+dir, "beside the job file, in "+filepath.Join(dir, "project"))
+	wantLine(t, c.Run(t.Context()), "lost.csv", "looked in the current folder "+dir, "beside the job file, in "+filepath.Join(dir, "project"))
 	if s, err := (&jobflags.Flags{File: c.File, Data: "digits"}).Load(); err != nil || s.Data.Path != "" {
 		t.Errorf("--data does not replace the file: %+v, %v", s, err)
 	}

@@ -187,7 +187,7 @@ func TestSeeds(t *testing.T) {
 	read(t, filepath.Join(dir, rundir.CurvesFile))
 }
 
-// A run whose job names a file can be resumed from another directory.
+// A run whose job names a file can be resumed from another folder.
 func TestResumeElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)

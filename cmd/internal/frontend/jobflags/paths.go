@@ -36,7 +36,7 @@ func (f *Flags) ExplainMissingFile(err error) error {
 		return err
 	}
 	here, _ := os.Getwd()
-	places := "in the working directory " + here
+	places := "in the current folder " + here
 	if dir, _ := filepath.Abs(filepath.Dir(f.File)); dir != here {
 		places += " and beside the job file, in " + dir
 	}

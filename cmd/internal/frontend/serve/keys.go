@@ -26,7 +26,7 @@ type KeysCmd struct {
 	Pool    bool     `help:"Let the added file work under any name, for replicas that share it; they can impersonate each other." env:"-"`
 	Renew   bool     `help:"Replace the file of --add, also of server, operator or broker, and revoke the old credentials." env:"-"`
 	Overlap validity `help:"With --renew, let the old file work for this long, as in 7d, so that its holder has time to switch." env:"-" placeholder:"DURATION"`
-	Revoke  string   `help:"Revoke the file of this name; running brokers disconnect its holders, and federated jobs free its place." env:"-" placeholder:"NAME"`
+	Revoke  string   `help:"Revoke the file of this name; running brokers disconnect its holders, and federated jobs remove its site." env:"-" placeholder:"NAME"`
 	// Revocations resends to the brokers all revocations that --revoke and --renew have made.
 	Revocations bool     `help:"Send all revocations to the brokers again, as after a lost store." env:"-"`
 	NATS        []string `name:"nats" help:"Brokers to send a revocation to (default: the brokers of --address)." placeholder:"URL"`

@@ -75,6 +75,6 @@ func (c *KeysCmd) freePlace(ctx context.Context, nc *nats.Conn, store authority.
 	if err := admin.RemoveSite(ctx, nc, rec, c.Revoke, false); err != nil {
 		return fmt.Errorf("job %q: %w", rec.Name, err)
 	}
-	fmt.Fprintf(cli.Out, "the place of %s in job %q is free\n", c.Revoke, rec.Name)
+	fmt.Fprintf(cli.Out, "%s is removed from job %q, and a new site can replace it\n", c.Revoke, rec.Name)
 	return nil
 }
