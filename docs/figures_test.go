@@ -24,7 +24,7 @@ func figures(text string) map[string]bool {
 	return out
 }
 
-// A measured figure stands on one page, so that it is brought up to date in one place. The
+// A measured figure is on one page, so that it is brought up to date in one place. The
 // pages of reference have tables that others quote.
 func TestFigures(t *testing.T) {
 	where := map[string][]string{}
@@ -43,7 +43,7 @@ func TestFigures(t *testing.T) {
 	}
 	for f, pages := range where {
 		if len(pages) > 1 {
-			t.Errorf("%s stands on %s: want a link in place of one", f, strings.Join(pages, " and "))
+			t.Errorf("%s occurs on %s: want a link in place of one", f, strings.Join(pages, " and "))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Computes vectors.json from docs/protocol.md with the OpenSSL of Node.js: node vectors.js > vectors.json
+// Computes vectors.json from docs/internals/protocol.md with the OpenSSL of Node.js: node vectors.js > vectors.json
 const crypto = require("crypto");
 
 const label = "tributary secure sum 1";

@@ -9,22 +9,22 @@ import (
 
 func TestLocatePages(t *testing.T) {
 	root := t.TempDir()
-	if err := os.CopyFS(root, fstest.MapFS{"docs/jobs.md": {}}); err != nil {
+	if err := os.CopyFS(root, fstest.MapFS{"docs/cluster.md": {}}); err != nil {
 		t.Fatal(err)
 	}
-	page := filepath.Join(root, "docs", "jobs.md")
+	page := filepath.Join(root, "docs", "cluster.md")
 	for text, want := range map[string]string{
-		"see docs/jobs.md.":           "see " + page + ".",
-		"(docs/jobs.md#files)":        "(" + page + "#files)",
-		"see docs/absent.md":          "see docs/absent.md",
-		"cannot read my/docs/jobs.md": "cannot read my/docs/jobs.md",
+		"see docs/cluster.md.":           "see " + page + ".",
+		"(docs/cluster.md#containers)":   "(" + page + "#containers)",
+		"see docs/data.md":               "see docs/data.md",
+		"cannot read my/docs/cluster.md": "cannot read my/docs/cluster.md",
 	} {
 		if got := locatePages(text, root); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}
 	t.Chdir(root)
-	if got := locatePages("docs/jobs.md", root); got != "docs/jobs.md" {
+	if got := locatePages("docs/cluster.md", root); got != "docs/cluster.md" {
 		t.Errorf("in the root, the path becomes %q", got)
 	}
 }
