@@ -1,10 +1,14 @@
-// Package aggregate combines the contributions (gradients or client updates) of many ranks into one, before the update
-// rule runs. Its rules are pure functions over []float32 or []float64 that use no network, clock or disk.
+// Package aggregate combines the contributions (gradients or client updates) of many ranks into one, before the
+// optimizer runs. Its rules are pure functions over []float32 or []float64 that use no network, clock or disk.
 //
 // A rule is solved once per step: it computes a weight for each contribution ([Solver]) from the contributions'
 // metadata and, if it declares passes, from sums over the whole model. For most rules the result is the weighted sum.
 // The others combine the contributions coordinate by coordinate ([Rule]). Each file holds one rule, which registers
 // itself.
+//
+// On a sharded model, each shard holds all contributions to its own parameters, and no process holds whole vectors.
+// Each shard therefore sums products or distances over its part. The owner of shard 0 adds these sums in a fixed order,
+// solves for the weights once, and sends them to the other shards.
 //
 // Contributions are summed in rank order with every product rounded, so the result does not depend on when they arrived
 // (docs/internals/architecture.md, C1, C18).

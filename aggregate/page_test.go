@@ -50,10 +50,14 @@ func classOf(t *testing.T, name string, s *Spec, ranks int) string {
 // tables that follow from the rules.
 func TestPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Aggregation rules\n\nAll rules of `aggregate.rule`, as `tributary rules --aggregate NAME` explains them. [How to choose](../aggregation.md).\n\n" +
-		"For 8 ranks and default hyper-parameters: *class* is what the weights follow from ([classes](../aggregation.md#on-a-sharded-model)),\n" +
-		"*up* are bytes to the solver per block, *down* bytes from it to each other shard, *slots* vectors as long as the model that are\n" +
-		"kept. *Scales* says whether gradients twice as long give a result twice as long, and if not what stands fixed.\n")
+	b.WriteString("# Aggregation rules\n\nAll values of `aggregate.rule`, as `tributary rules --aggregate NAME` explains them. [How to choose](../aggregation.md).\n\n" +
+		"Most aggregation rules only compute a weight for each gradient. Every shard sends sums over its part of the model to one\n" +
+		"solver, which returns the weights. The table is for 8 ranks and default hyper-parameters:\n\n" +
+		"* *Class* says what the weights are computed from. GRAM is the products or distances of all pairs, and GRAM+k adds k\n" +
+		"  more vectors. DIAG is the norms, and LOSS the losses. COORD needs nothing beyond each coordinate, as a median does.\n" +
+		"* *Up* is the bytes to the solver per block, and *down* the bytes from the solver to each other shard.\n" +
+		"* *State* is the number of vectors of the model's length that are kept.\n" +
+		"* *Scales* says whether gradients twice as long give a result twice as long, and if not, which quantity is fixed.\n")
 	b.WriteString(overview(t))
 	for _, name := range rulesOfPage() {
 		d, _ := Lookup(name)
@@ -107,7 +111,7 @@ func TestOwnRule(t *testing.T) {
 func overview(t *testing.T) string {
 	const ranks = 8
 	var table strings.Builder
-	table.WriteString("\n| rule | | class | up | down | slots | scales |\n| --- | --- | --- | --: | --: | --: | --- |\n")
+	table.WriteString("\n| aggregation rule | | class | up | down | state | scales |\n| --- | --- | --- | --: | --: | --: | --- |\n")
 	for _, name := range rulesOfPage() {
 		m := ranks
 		if name == "config_pair" {
@@ -139,7 +143,7 @@ func overview(t *testing.T) string {
 // of length 1e30 and 1e-30 in turn, for g of length 1.
 func oddContributions(t *testing.T) string {
 	var table strings.Builder
-	table.WriteString("\n| rule | all g | g and −g in turn | of length 10³⁰ and 10⁻³⁰ |\n| --- | --: | --: | --: |\n")
+	table.WriteString("\n| aggregation rule | all g | g and −g in turn | of length 10³⁰ and 10⁻³⁰ |\n| --- | --: | --: | --: |\n")
 	for _, name := range rulesOfPage() {
 		m := ranksOf(name)
 		equal, opposite, far := make([][]float64, m), make([][]float64, m), make([][]float64, m)

@@ -178,7 +178,7 @@ func TestPermutedRanks(t *testing.T) {
 }
 
 // notScaled are rules whose result is not scaled with the contributions, and what
-// they hold on to instead. docs/aggregation.md says so too.
+// they hold on to instead. docs/reference/aggregation.md says so too.
 var notScaled = map[string]string{
 	"adaptive_clipping": "its two thresholds",
 	"bloop":             "a fixed number beside norms", "centered_clipping": "tau", "geometric_median": "nu", "m_config": "Adam's scaling",

@@ -157,7 +157,7 @@ func (m *measurements) machines() string {
 	add("overlap", "clip", "the same, and `clip=` shortens every gradient")
 	add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](optimizers.md#in-the-workers)")
 	add("external:overlap", "external:clip", "the same, and `clip=` shortens every gradient")
-	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](reference/nodes.md)")
+	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](decentralised.md)")
 	return t.String()
 }
 

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,41 +14,21 @@ import (
 	"tributary/internal/ports"
 )
 
-// writeHouses writes the files that the guide for sites reads. Each region has its own word and its own level of
-// prices, and the north has no pool, so no site's schema would serve the others.
-func writeHouses(t *testing.T, dir string) {
-	draw := rand.New(rand.NewPCG(1, 2))
-	regions := []string{"north", "south", "east", "west"}
-	files := map[string]string{}
-	for i := range 1000 {
-		region := i % len(regions)
-		area, pool := 50+20*region+draw.IntN(100), min(region, draw.IntN(2))
-		price := 100 * (1000 + 10*area + 900*pool + 500*(region%2) + draw.IntN(200))
-		name := regions[region]
-		if i >= 800 {
-			name = "new"
-		}
-		files[name] += fmt.Sprintf("%d,%d,%d,%s\n", price, area, pool, regions[region])
-	}
-	for name, rows := range files {
-		closed(t, os.WriteFile(filepath.Join(dir, name+".csv"), []byte("price,area,pool,region\n"+rows), 0o600))
-	}
-}
-
-// The guide's steps train four sites over TLS with their combined schema.
+// The guide's steps train three hospitals over TLS with their combined schema. Their wards and ages differ, and the north
+// has no emergencies, so no site's own schema would serve the others.
 func TestGuideForSitesWithoutPython(t *testing.T) {
 	t.Parallel()
 	closed(t, build())
 	page, err := os.ReadFile("../docs/sites.md")
 	closed(t, err)
-	_, section, _ := strings.Cut(string(page), "### Sites without Python")
+	_, section, _ := strings.Cut(string(page), "## Three hospitals train on their CSV files")
 	section, _, _ = strings.Cut(section, "\n### ")
 	script := `trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT` + "\n"
 	for _, block := range shell.FindAllStringSubmatch(section, -1) {
 		script += block[1]
 	}
 	dir, bin := t.TempDir(), t.TempDir()
-	writeHouses(t, dir)
+	closed(t, os.CopyFS(dir, os.DirFS("../examples/federated/hospitals")))
 	closed(t, os.Symlink(filepath.Join(binDir, "ps"), filepath.Join(bin, "tributary")))
 	free, _ := ports.Free(t, 1)
 
@@ -62,7 +40,7 @@ func TestGuideForSitesWithoutPython(t *testing.T) {
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // The trap then ends the servers.
 	cmd.WaitDelay = patience
 	out, err := cmd.CombinedOutput()
-	score := regexp.MustCompile(`R² (\S+) \(200 rows with a label\)`).FindSubmatch(out)
+	score := regexp.MustCompile(`R² (\S+) \(60 rows with a label\)`).FindSubmatch(out)
 	if err != nil || score == nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

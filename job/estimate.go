@@ -46,10 +46,10 @@ func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 	}
 	spec := rule.Spec()
 	if slices.ContainsFunc(spec.AllRoles(), func(r optim.Role) bool { return slices.Contains(differentiated, r) }) {
-		c.bad("estimate", "%s needs more than gradients, which losses alone do not give: want an update rule that pushes grad alone, such as adamw or sgd", spec.Name)
+		c.bad("estimate", "%s needs more than gradients, which losses alone do not give: want an optimizer that pushes grad alone, such as adamw or sgd", spec.Name)
 	}
 	if m.State != nil && (len(spec.Phases) > 1 || len(spec.AllRoles()) > 1 || rounds) {
-		c.bad("estimate", "%s remembers something of each step, which has to have one push of each rank: want an update rule such as sgd, and no rounds", s.Estimate.Rule)
+		c.bad("estimate", "%s remembers something of each step, which has to have one push of each rank: want an optimizer such as sgd, and no rounds", s.Estimate.Rule)
 	}
 }
 

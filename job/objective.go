@@ -57,14 +57,14 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	}
 	spec := rule.Spec()
 	if l.Draw != nil && s.wantsFull(spec) {
-		c.bad("objective.rule", "%s forms its own batches, and a gradient over all examples at once is asked for: want another update rule, or another objective of clients", l.Name)
+		c.bad("objective.rule", "%s forms its own batches, and a gradient over all examples at once is asked for: want another optimizer, or another objective of clients", l.Name)
 	}
 	second := slices.ContainsFunc(spec.AllRoles(), func(r optim.Role) bool { return r == optim.HessDiag || r == optim.HessGrad })
 	switch {
 	case l.Estimate && spec.NeedsLoss:
-		c.bad("objective.rule", "%s has a value that is no loss, and %s chooses its step by the loss: want another update rule, such as adamw", l.Name, spec.Name)
+		c.bad("objective.rule", "%s has a value that is no loss, and %s chooses its step by the loss: want another optimizer, such as adamw", l.Name, spec.Name)
 	case l.Flat && second:
-		c.bad("objective.rule", "%s has no second derivative, which %s needs: want an update rule that pushes grad alone (%s)", l.Name, spec.Name, strings.Join([]string{"adamw", "lamb", "sgd"}, ", "))
+		c.bad("objective.rule", "%s has no second derivative, which %s needs: want an optimizer that pushes grad alone (%s)", l.Name, spec.Name, strings.Join([]string{"adamw", "lamb", "sgd"}, ", "))
 	}
 }
 

@@ -1,4 +1,4 @@
-"""The study of docs/federated.md with its own server code: three hospitals fit one linear model.
+"""The study of docs/sites.md with its own server code: three hospitals fit one linear model.
 
     python own_server.py simulate      # all hospitals in this process
     python own_server.py server        # the server of real sites; started again, it resumes

@@ -49,7 +49,7 @@ def rows(*kinds):
             name, words = re.sub(r"\[`?|`?\]\(.*", "", cells[0]), shlex.split(cells[3].strip("`"))
             settings = dict(after.split("=", 1) for word, after in zip(words, words[1:]) if word == "--set")
             settings = {key: json.loads(x) if re.fullmatch(r"[-\d.]+|true", x) else x for key, x in settings.items()}
-            if kind == "update rule" and cells[0].startswith("[`"):
+            if kind == "optimizer" and cells[0].startswith("[`"):
                 settings = {"optimizer.rule": name}
             elif kind == "aggregation" and cells[0].startswith("[`"):
                 settings = {"aggregate.rule": name, "ranks": settings.get("ranks", 3)}
@@ -111,7 +111,7 @@ class Rows(unittest.TestCase):
         self.assertTrue(after.isfinite().all() and not torch.equal(after, before))
 
     def test_all_kinds_are_tested(self):
-        self.assertEqual(len(rows()), len(rows("update rule", "aggregation", "zeroth order", "federated", "search", *LOSSES)))
+        self.assertEqual(len(rows()), len(rows("optimizer", "aggregation", "zeroth order", "federated", "search", *LOSSES)))
         self.assertGreater(len(rows()), 200)
 
     @long
@@ -131,7 +131,7 @@ class Rows(unittest.TestCase):
         self.addCleanup(cluster.close)
         others = [(name, {k: x for k, x in settings.items() if k.startswith(("optimizer.", "staleness"))})
                   for name, settings in rows(*LOSSES) if name[0].isupper()]
-        for number, (name, settings) in enumerate(rows("update rule", "aggregation") + others):
+        for number, (name, settings) in enumerate(rows("optimizer", "aggregation") + others):
             with self.subTest(name):
                 self.train(cluster, f"{name}-{number}", settings)
 

@@ -1,4 +1,4 @@
-"""Runs the child process `worker loss`, which evaluates losses (docs/research/python-losses.md, "Protocol").
+"""Runs the child process `worker loss`, which evaluates losses (docs/internals/protocol.md, "Losses from Python").
 
 Every request is complete, so one child serves all losses and threads of a process, and a child that has died is simply
 replaced.

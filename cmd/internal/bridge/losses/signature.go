@@ -1,5 +1,5 @@
 // Package losses evaluates the objectives of the registry for a process in another language, which sends the columns of
-// a batch and receives the value and the gradients. It needs no cluster and no job. docs/research/python-losses.md
+// a batch and receives the value and the gradients. It needs no cluster and no job. docs/internals/protocol.md
 // has the format.
 //
 // Its API may change.

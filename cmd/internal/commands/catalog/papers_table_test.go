@@ -62,7 +62,7 @@ func trainOnTable(t *testing.T, table, name, kind, arguments string) error {
 		rule, isObjective := strings.CutPrefix(set, "objective=")
 		d, _ := objective.Lookup(rule)
 		switch {
-		case isObjective && kind == "update rule": // The command shows the rule on a built-in game.
+		case isObjective && kind == "optimizer": // The command shows the optimizer on a built-in game.
 			if !strings.Contains(arguments, "optimizer") {
 				flags.Set = append(flags.Set, "optimizer.rule="+name)
 			}

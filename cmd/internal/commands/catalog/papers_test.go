@@ -120,7 +120,7 @@ func registries() map[string]map[string]registered {
 	}
 	for _, name := range optim.Names() {
 		d, _ := optim.Lookup(name)
-		add("update rule", name, registered{page: "reference/optimizers.md#" + name, source: d.Paper})
+		add("optimizer", name, registered{page: "reference/optimizers.md#" + name, source: d.Paper})
 	}
 	for _, name := range aggregate.Names() {
 		d, _ := aggregate.Lookup(name)

@@ -13,7 +13,7 @@ import (
 	"tributary/world"
 )
 
-// docs/reference/optimizers.md contains every update rule's own description.
+// docs/reference/optimizers.md contains every optimizer's own description.
 func TestOptimizersPage(t *testing.T) {
 	var table, rules strings.Builder
 	for _, name := range optim.Names() {
@@ -38,21 +38,26 @@ func TestOptimizersPage(t *testing.T) {
 		rules.WriteString(hyperTable(x.Hypers))
 		rules.WriteString(markdownList(x.Differs))
 	}
-	pagetest.Keep(t, "../../../../docs/reference/optimizers.md", "# Update rules\n\n"+
-		"All update rules, as `tributary rules NAME` explains them: formula, hyper-parameters, and where each differs from its\n"+
+	pagetest.Keep(t, "../../../../docs/reference/optimizers.md", "# Optimizers of the servers\n\n"+
+		"All values of `optimizer.rule`, as `tributary rules NAME` explains them: formula, hyper-parameters, and where each differs from its\n"+
 		"paper and from public implementations. [How to choose](../optimizers.md). *State* is in bytes per parameter,\n"+
-		"beside the four of the parameter itself. Passes with sums are global reductions.\n\n"+
-		"| rule | | pushed | passes | state | sparse gradients |\n| --- | --- | --- | --- | --- | --- |\n"+table.String()+rules.String())
+		"beside the four of the parameter itself. A pass without sums is element-wise, and a sum is a global reduction.\n\n"+
+		"| optimizer | | pushed | passes | state | sparse gradients |\n| --- | --- | --- | --- | --- | --- |\n"+table.String()+rules.String())
 }
 
 // docs/reference/objectives.md contains every objective's own description.
 func TestObjectivesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../research/objectives.md).\n")
+	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../research/objectives.md).\n\n" +
+		"If an objective aims at something other than accuracy, its entry defines a metric. A run reports that metric first, in\n" +
+		"its output, its curves, `summary.json` and the dashboard. Accuracy and test loss follow it.\n")
 	for _, name := range objective.Names() {
 		x := describeObjective(name)
 		if x.Formula == "" || x.From == "" {
 			t.Errorf("%s: its Def lacks a formula or a paper", name)
+		}
+		if d, _ := objective.Lookup(name); len(metricNotes(&d)) != len(d.Metrics) {
+			t.Errorf("%s: metricDocs lacks one of its metrics", name)
 		}
 		fmt.Fprintf(&b, "\n## `%s`\n\n%s.  \n%s.\n\n%s\n\n", name, pagetest.Escape(sentence(x.Doc)), x.From, pagetest.Escape(wrap(x.Formula)))
 		if n := x.needs(); n != "" {
@@ -94,8 +99,8 @@ func TestEstimatesPage(t *testing.T) {
 // docs/reference/strategies.md lists the fields that each strategy sets.
 func TestStrategiesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Federated strategies\n\nAll values of `strategy`, as `tributary rules --strategy` prints them. Explicit fields of a job file win.\n" +
-		"[How to choose](../federated.md#strategies).\n\n| strategy | | stands for |\n| --- | --- | --- |\n")
+	b.WriteString("# Federated strategies\n\nAll values of `strategy`, as `tributary rules --strategy` prints them. A strategy is shorthand for the fields in its row,\nand your own values take precedence. `MimeLite`, `MAML` and `FOMAML` need a built-in model.\n" +
+		"[How to choose](../federated.md#strategies).\n\n| strategy | | sets |\n| --- | --- | --- |\n")
 	for i := range fedopt.Strategies {
 		x := describeStrategy(&fedopt.Strategies[i])
 		from := ""

@@ -1,4 +1,4 @@
-// Package catalog implements the commands rules and fields, which explain update rules, losses and the fields of a job
+// Package catalog implements the commands rules and fields, which explain optimizers, losses and the fields of a job
 // file.
 package catalog
 
@@ -18,15 +18,15 @@ import (
 	"tributary/optim"
 )
 
-// RulesCmd lists the update rules, the aggregation rules or the federated strategies, or
+// RulesCmd lists the optimizers, the aggregation rules or the federated strategies, or
 // explains one.
 type RulesCmd struct {
-	Rule      string `arg:"" optional:"" name:"rule" help:"Rule to explain; without one, all are listed."`
-	Aggregate bool   `help:"Aggregation rules, instead of update rules."`
-	Strategy  bool   `help:"Federated strategies, instead of update rules."`
-	Objective bool   `help:"Losses of built-in models, instead of update rules."`
-	Estimate  bool   `help:"Gradient estimators that use only loss values, instead of update rules."`
-	World     bool   `help:"Environments (worlds) for reinforcement learning, instead of update rules."`
+	Rule      string `arg:"" optional:"" name:"rule" help:"Name to explain; without one, all are listed."`
+	Aggregate bool   `help:"Aggregation rules, instead of optimizers."`
+	Strategy  bool   `help:"Federated strategies, instead of optimizers."`
+	Objective bool   `help:"Losses of built-in models, instead of optimizers."`
+	Estimate  bool   `help:"Gradient estimators that use only loss values, instead of optimizers."`
+	World     bool   `help:"Environments (worlds) for reinforcement learning, instead of optimizers."`
 	JSON      bool   `name:"json" help:"Print JSON."`
 }
 
@@ -100,7 +100,7 @@ func (c *RulesCmd) list(w io.Writer, names []string, unknown error, describe fun
 	return err
 }
 
-// ruleInfo describes an update rule with its default hyper-parameters.
+// ruleInfo describes an optimizer with its default hyper-parameters.
 type ruleInfo struct {
 	Name string `json:"name"`
 	Doc  string `json:"doc"`
@@ -238,7 +238,7 @@ func slotIn(sl *optim.Slot, bytes int, shape ...int) (class string, sum int) {
 	return classes[in.Class], bytes
 }
 
-// entry prints the rule's entry in the list of rules.
+// entry prints the optimizer's entry in the list.
 func (x *ruleInfo) entry(w io.Writer) {
 	hypers := make([]string, len(x.Hypers))
 	for i, h := range x.Hypers {
@@ -253,7 +253,7 @@ func (x *ruleInfo) entry(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n    %s\n    state: %s\n    %s\n", x.Name, x.Doc, strings.Join(facts, "; "), x.state(), strings.Join(hypers, ", "))
 }
 
-// page prints the rule's full description.
+// page prints the optimizer's full description.
 func (x *ruleInfo) page(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(tw, "%s\t%s\nfrom\t%s\n", x.Name, x.Doc, x.From)
@@ -280,9 +280,9 @@ func (x *ruleInfo) page(w io.Writer) error {
 		fmt.Fprintf(tw, "points\t%s\n", p)
 	}
 	fmt.Fprintf(tw, "state\t%s\n", x.state())
-	sparse := "no: every contribution is of the whole model"
+	sparse := "no: every gradient covers the whole model"
 	if x.RowSparse {
-		sparse = "yes: rows that no contribution names keep parameters and state"
+		sparse = "yes: rows that no gradient names keep parameters and state"
 	}
 	fmt.Fprintf(tw, "row-sparse\t%s\n", sparse)
 	if err := tw.Flush(); err != nil {
@@ -360,7 +360,7 @@ func (x *ruleInfo) passes() string {
 func (x *ruleInfo) points() string {
 	var out []string
 	if x.Evaluated != "" {
-		out = append(out, "evaluated at slot "+x.Evaluated)
+		out = append(out, "evaluated at the state tensor "+x.Evaluated)
 	}
 	if x.Perturbed != "" {
 		out = append(out, "gradients at "+x.Perturbed)

@@ -68,7 +68,7 @@ func (x *aggregationInfo) entry(w io.Writer) {
 func (x *aggregationInfo) page(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(tw, "%s\t%s\nfrom\t%s\n", x.Name, x.Doc, x.From)
-	by := "defined by the rule"
+	by := "defined by the aggregation rule"
 	if x.By != "" {
 		by = fmt.Sprintf("%s, unless aggregate.by says otherwise (%s)", x.By, strings.Join(aggregate.Bys, ", "))
 	}

@@ -43,12 +43,34 @@ func describeObjective(name string) objectiveInfo {
 	d, _ := objective.Lookup(name)
 	x := objectiveInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, Columns: d.Columns, Classes: d.Classes,
 		Library: d.Library, Hypers: []hyperInfo{}, section: "objective"}
+	x.Notes = slices.Concat(x.Notes, metricNotes(&d))
 	signature := losses.SignatureOf(&d)
 	x.Python = &signature
 	for _, h := range d.Hypers {
 		x.Hypers = append(x.Hypers, hyperInfo{h.Name, h.Default, h.Range(), h.Doc})
 	}
 	return x
+}
+
+// metricDocs defines the metrics of the built-in objectives, by name.
+var metricDocs = map[string]string{
+	"ndcg":            "the mean NDCG of the lists, with the objective's k and gains. Tied items share their gains, and a list without relevant items counts as 1",
+	"welfare":         "the mean over the auctions of the winner's bid times its click. The highest product of bid and predicted click rate wins",
+	"mean_return":     "the mean over the rows of the return times the sign of the forecast, without costs",
+	"group_gap":       "the difference between the groups' rates of positive predictions; with equalized_odds, the larger difference within a label. A model that predicts one class has no gap, so read the accuracy too",
+	"flip_rate":       "the share of examples with a counterpart whose predicted class differs from the counterpart's. A model that predicts one class has no flips, so read the accuracy too",
+	"robust_accuracy": "the accuracy on up to 1,000 examples after 20 steps of projected gradient ascent within eps, which is a share of each column's range. A stronger attack may lower it",
+}
+
+// metricNotes explains the metrics that a run with the objective reports.
+func metricNotes(d *objective.Def) []string {
+	var notes []string
+	for _, m := range d.Metrics {
+		if doc, ok := metricDocs[m.Name]; ok {
+			notes = append(notes, fmt.Sprintf("A run reports %s on the test set: %s.", m.Name, doc))
+		}
+	}
+	return notes
 }
 
 // needs describes the data that the objective needs.

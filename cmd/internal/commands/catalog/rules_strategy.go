@@ -82,6 +82,6 @@ func (x *strategyInfo) page(w io.Writer) error {
 	if x.From != "" {
 		fmt.Fprintf(w, "from %s\n", x.From)
 	}
-	_, err := fmt.Fprintf(w, "\nstands for\n  %s\n", strings.Join(x.settings(), "\n  "))
+	_, err := fmt.Fprintf(w, "\nsets\n  %s\n", strings.Join(x.settings(), "\n  "))
 	return err
 }

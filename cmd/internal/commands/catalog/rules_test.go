@@ -85,7 +85,7 @@ func TestAggregations(t *testing.T) {
 		t.Errorf("a misspelt rule: %v", err)
 	}
 	if page := rulesText(t, RulesCmd{Rule: "fedbuff"}); page != rulesText(t, RulesCmd{Rule: "fedbuff", Aggregate: true}) {
-		t.Errorf("a name that no update rule has: %s", page)
+		t.Errorf("a name that no optimizer has: %s", page)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestRulesFacts(t *testing.T) {
 		"lamb":                {"2 passes: sum over each tensor\n"},
 		"momo":                {"pushes grad, the loss; 2 passes: sum over the model\n", "4 bytes per parameter in d, f (8 bytes per model)"},
 		"sam":                 {"pushes grad, then grad at the parameters that the servers publish; 3 passes: sum over the model", "base sgd, base_hyper {}"},
-		"schedule_free_adamw": {"evaluated at slot x"},
+		"schedule_free_adamw": {"evaluated at the state tensor x"},
 		"sophia_g":            {"pushes grad, in some steps hess_grad"},
 		"adafactor":           {"0 bytes per parameter of matrices, 4 of vectors in v (vectors; matrices: 8 bytes per column of the last two dimensions)"},
 	} {

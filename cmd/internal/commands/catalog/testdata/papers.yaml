@@ -14,7 +14,7 @@
 # * `unchanged` says why a row has the model of the default job, `tributary up`. All other rows must have another digest.
 # * `files` say what FILE stands for.
 
-- kind: update rule
+- kind: optimizer
   command: tributary up --set optimizer.rule=NAME
   expect: accuracy >= 0.6
   input: PyTorch, data file
