@@ -66,7 +66,7 @@ func (c *core) postpone(start *time.Duration, excused time.Duration) {
 // restartWaits gives workers and servers as much time to report as they have when a coordinator starts.
 func (c *core) restartWaits(now time.Duration) { c.started = now }
 
-// noteResume makes the coordinator wait for workers and servers that start anew.
+// noteResume makes the coordinator wait for workers and servers that start again.
 func (c *core) noteResume(now time.Duration) {
 	c.resumed = true
 	c.restartWaits(now)
