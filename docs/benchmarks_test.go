@@ -80,34 +80,19 @@ func (m *measurements) system() string {
 	return fmt.Sprintf("%s\n%s\n", t, load)
 }
 
-// withCopyToGPU returns a speed relative to DDP after each step has also copied the parameters to the GPU. The times are
-// calculated in the section "Models in bfloat16" of benchmarks.md.
-func withCopyToGPU(speed float64) float64 {
-	const ddpSeconds, copySeconds = 1.1, 0.08
-	return ddpSeconds / (ddpSeconds/speed + copySeconds)
-}
-
+// headline returns the README's table. With the cores of a fast link, the README has five figures.
 func (m *measurements) headline() string {
 	t := newTable(2, "setting", "baseline, over gloo", "speed, baseline = 1")
 	add := func(setting, row, ours, baseline, baselineWhat string) {
-		t.add(setting+"; "+m.model(row), baselineWhat, m.values(row, baseline+" step").over(m.values(row, ours+" step")))
+		speed := m.values(row, baseline+" step").over(m.values(row, ours+" step"))
+		t.add(setting+"; "+m.model(row), baselineWhat, fmt.Sprintf("%.2f", speed.median()))
 	}
-	const bf16 = "machines:bf16:default"
-	speed := m.values(bf16, "ddp step").over(m.values(bf16, "bf16:default step"))
-	t.add("bfloat16 on 4 machines of 2 processes; "+m.model(bf16), "DDP",
-		fmt.Sprintf("%s; [calculated](docs/benchmarks.md#models-in-bfloat16) with the copy to the GPU, %.2f", speed, withCopyToGPU(speed.median())))
-	add("the same with an optimizer that runs in the workers", bf16, "bf16:external", "ddp", "DDP")
-	add("float32 on 4 machines of one process", "machines:overlap", "overlap", "ddp", "DDP")
-	t.add(fmt.Sprintf("one of 4 machines fails every %g minutes, with the defaults; %s", m.setting("losses", "period")/60, m.model("losses")),
-		"DDP without failures", m.keptSpeed("spot:default"))
-	t.add("the same with one replica", "DDP without failures", m.keptSpeed("spot:one-replica"))
-	var runs []string
-	for _, script := range []string{"trainer", "lightning", "loop"} {
-		runs = append(runs, m.values("whole-run", script+":ddp run").over(m.values("whole-run", script+":ours run")).String())
-	}
-	t.add("a whole run with divided evaluation, on one machine: `Trainer`; Lightning; own loop", "DDP", strings.Join(runs, "; "))
+	add("4 machines without failures", "machines:overlap", "overlap", "ddp", "DDP")
+	preempted := fmt.Sprintf("one of 4 machines loses power every %g minutes; %s", m.setting("losses", "period")/60, m.model("losses"))
+	t.add(preempted, "DDP without failures", fmt.Sprintf("%.2f", m.keptShares("spot:default").mean()))
+	t.add("elastic torchrun under those failures", "DDP without failures", fmt.Sprintf("%.2f", m.keptShares(fairTorchrun).mean()))
 	add("DiLoCo between two sites", "links:diloco", "diloco", "local-sgd", "local SGD")
-	return fmt.Sprintf("%s\nUnder the same failures, elastic torchrun has %s, and [PCCL](docs/benchmarks.md#against-pccl) 0.87.\n", t, m.keptSpeed(fairTorchrun))
+	return t.String()
 }
 
 func (m *measurements) steps() string {
@@ -149,14 +134,14 @@ func (m *measurements) machines() string {
 		t.add("`"+name+"`", setting, len(ours), ours, ddp, ddp.over(ours), m.values(row, name+" busiest"), m.values(row, "ddp busiest"))
 	}
 	add("bf16:default", "bf16:default", "[bfloat16](#models-in-bfloat16) on 4 machines of 2 processes")
-	add("bf16:default", "bf16:clip", "the same, and `clip=` shortens every gradient")
+	add("bf16:default", "bf16:clip", "as `bf16:default`, and `clip=` shortens every gradient")
 	add("bf16:default", "bf16:external", "as `bf16:default`, with AdamW in the workers")
 	add("4x4", "4x4", "4 machines of 4 processes")
-	add("4x4", "4x4+4", "the same, and 4 machines that only serve")
+	add("4x4", "4x4+4", "as `4x4`, and 4 machines that only serve")
 	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
-	add("overlap", "clip", "the same, and `clip=` shortens every gradient")
+	add("overlap", "clip", "as `overlap`, and `clip=` shortens every gradient")
 	add("external:overlap", "external:overlap", "as `overlap`, with AdamW [in the workers](optimizers.md#in-the-workers)")
-	add("external:overlap", "external:clip", "the same, and `clip=` shortens every gradient")
+	add("external:overlap", "external:clip", "as `external:overlap`, and `clip=` shortens every gradient")
 	add("one-peer", "one-peer", "a round of 4 [decentralised nodes](decentralised.md)")
 	return t.String()
 }
@@ -178,16 +163,20 @@ func (m *measurements) links() string {
 // fairTorchrun is the variant in which torchrun saves as often as Tributary does by default.
 const fairTorchrun = "spot:torchrun-30s"
 
-// keptSpeed returns a variant's speed under losses, as a share of torchrun's speed without them. A share of the
-// variant's own calm speed would hide what replicas and checkpoints cost.
+// keptShares returns a variant's speed in each period of losses, as a share of torchrun's speed without them. A share
+// of the variant's own normal speed would hide what replicas and checkpoints cost.
+func (m *measurements) keptShares(variant string) sample {
+	normal := m.values("losses", fairTorchrun+" calm step").mean() / m.values("losses", variant+" calm step").mean()
+	return m.values("losses", variant+" share").times(normal)
+}
+
 func (m *measurements) keptSpeed(variant string) string {
-	calm := m.values("losses", fairTorchrun+" calm step").mean() / m.values("losses", variant+" calm step").mean()
-	shares := m.values("losses", variant+" share").times(calm)
+	shares := m.keptShares(variant)
 	return shares.around(shares.mean(), 2)
 }
 
 func (m *measurements) losses() string {
-	t := newTable(2, "row", "setting", "calm step, s", "share of its own calm speed", "share of DDP's calm speed", "pause, s", "repeated work, s")
+	t := newTable(2, "row", "setting", "normal step, s", "share of its own normal speed", "share of DDP's normal speed", "pause, s", "repeated work, s")
 	add := func(variant, setting string) {
 		mean := func(quantity string, decimals int) string {
 			s := m.values("losses", variant+" "+quantity)
@@ -196,7 +185,7 @@ func (m *measurements) losses() string {
 		t.add("`"+variant+"`", setting, mean("calm step", 2), mean("share", 2), m.keptSpeed(variant), mean("pause", 0), mean("repeated", 0))
 	}
 	add("spot:default", "the defaults of `--machines`, which have two replicas here")
-	add("spot:bundle", "the same with `--bundle 3`, and batches a third as long")
+	add("spot:bundle", "`--bundle 3`: a machine has three ranks that sleep a third as long")
 	add("spot:one-replica", "`--replicas 1`, with a checkpoint about every 30 s")
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
@@ -212,23 +201,23 @@ func (m *measurements) lossesInBFloat16() string {
 		s := m.values(row, variant+" share")
 		return s.around(s.mean(), 2)
 	}
-	return fmt.Sprintf("\nIn another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its calm speed,\n"+
+	return fmt.Sprintf("\nIn another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its normal speed,\n"+
 		"and `spot:default` %s.\n", m.setting(row, "periods"), share("spot:bf16"), share("spot:default"))
 }
 
 func (m *measurements) notices() string {
-	t := newTable(2, "row", "event", "runs", "calm step, s", "lost time, s", "batches begun again")
+	t := newTable(2, "row", "event", "runs", "normal step, s", "lost time, s", "batches begun again")
 	for _, variant := range []string{"notice:one-replica", "notice:replicas"} {
 		for _, event := range []string{"power cut", "notice"} {
 			of := func(quantity string) sample { return m.values("notices", variant+" "+event+" "+quantity) }
 			t.add("`"+variant+"`", event, len(of("lost")), of("calm"), of("lost"), of("repeated").median())
 		}
 	}
-	return fmt.Sprintf("The model has %s, and the notice lasts %g s.\n\n%s", m.model("notices"), m.setting("notices", "notice"), t)
+	return fmt.Sprintf("The model has %s, and the preemption notice lasts %g s.\n\n%s", m.model("notices"), m.setting("notices", "notice"), t)
 }
 
 func (m *measurements) returns() string {
-	t := newTable(1, "event", "runs", "the job stands, s", "exposed, s", "moves")
+	t := newTable(1, "event", "runs", "stall, s", "exposed, s", "moves")
 	for _, event := range []string{"power cut", "return after the power cut", "notice", "return after the notice"} {
 		of := func(quantity string) sample { return m.values("returns", event+" "+quantity) }
 		stood, exposed := of("stood"), of("exposed")
