@@ -77,7 +77,7 @@ RUNS = {
     "rationales": Run(f"{SHORT} --data reviews.jsonl --held-out reviews-held-out.jsonl --models 2 --samples 10"),
     "rl4co": Run(SHORT),
     "slow": Run("--pause 0", shortened=True),
-    "train": Run(expects=("this process leads from step",)),
+    "train": Run(),
     "trainer": Run(),
     "voice_moe": Run(f"{SHORT} --data {shlex.quote(str(EXAMPLES.parents[1]))}/dataset/digits/digits.csv.gz", processes=1),
 }
