@@ -2,7 +2,7 @@
 
 Each share travels with a `Report`, which others can read before the step commits. A worker in whose state other values
 have become NaN or infinite holds its share back until it has seen the report of another worker. So a step with a
-spoiled state does not commit, and a calm step needs no further message.
+spoiled state does not commit, and a normal step needs no further message.
 
 If all workers have such a change, all wait. The worker of rank 0 gives up first, and the others compare with it.
 A worker that has given up compares after the step.

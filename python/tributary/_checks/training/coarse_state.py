@@ -1,4 +1,4 @@
-"""Warns in a calm run of a stream whose state_dict() cannot tell some of its batches apart.
+"""Warns, even without a failure, of a stream whose state_dict() cannot tell some of its batches apart.
 
 A state that only names the present file is an example. A restart within that file skips or repeats batches.
 """

@@ -50,7 +50,7 @@ class Habits(Check):
         if not follows:
             warn(
                 "job %r: this loop follows neither opt.loader nor opt.unit: "
-                "make the job with recompute=False, or who takes over its ranks computes other gradients",
+                "make the job with recompute=False, or a process that takes over computes other gradients",
                 job,
             )
         if self._rates.overwritten():
@@ -105,6 +105,6 @@ class UnseededUnits(Check):
         if self.draws.unseeded():
             self._member.warn(
                 "job %r: this loop draws random numbers that depend on the process: "
-                "call opt.seed_unit() first, or who takes over its ranks computes other gradients",
+                "call opt.seed_unit() first, or a process that takes over computes other gradients",
                 self._member.job,
             )
