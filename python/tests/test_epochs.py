@@ -184,12 +184,12 @@ class Epochs(Jobs):
     def test_a_launch_names_the_lost_variables_of_a_leader_once(self):
         with tempfile.TemporaryDirectory() as folder, mock.patch.dict(os.environ, TRIBUTARY_RUN_FOLDER=folder):
             said = []
-            for job in "first", "second":
-                member = types.SimpleNamespace(job=job, leads=False, warn=lambda *words: said.append(words))
+            for job in "stores", "first", "second":
+                member = types.SimpleNamespace(job=job, leads=False, has_store=job == "stores", warn=lambda *words: said.append(words))
                 ends = EpochEnds(types.SimpleNamespace(member=member, due=Due(step=3)))
                 for member.leads in False, True:
                     ends.note_lead(None)
-        self.assertEqual(len(said), 1, said)
+        self.assertEqual([words[1] for words in said], ["first"])
 
     def test_only_a_continued_launch_repeats_the_end_of_an_epoch(self):
         """Each process leaves after one epoch's end."""
