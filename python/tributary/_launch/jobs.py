@@ -30,7 +30,7 @@ def say_resumed(job: str, step: int, steps: int, keeps_state: bool = False) -> N
     """Logs that the parameters are those of an existing job.
 
     It is a warning, since Python shows nothing lower by default. Under `tributary run`, each part is said once.
-    `keeps_state` says that the script passes `store=`, or that a framework's adapter restores the best metric and the like.
+    `keeps_state` says that `store=` or a framework's adapter restores the best metric and the like.
     """
     if not run_folder.is_first_time("resumed", job, step):
         return
