@@ -25,6 +25,11 @@ def is_first_time(*key: object) -> bool:
     return True
 
 
+def has_happened(*key: object) -> bool:
+    """Reports whether a script of this launch has called `is_first_time` with a key."""
+    return os.path.exists(path_of("once", *key) or "")
+
+
 def tell_launcher(event: str, job: str) -> None:
     """Appends an event to this process's journal, which cmd/internal/bridge/attach/journal.go describes."""
     with contextlib.suppress(KeyError, OSError), open(os.environ["TRIBUTARY_RUN_JOURNAL"], "a") as journal:

@@ -4,7 +4,9 @@ import collections
 import logging
 import os
 import time
+import weakref
 
+from .._base import run_folder
 from .._base.watchdog import say_waiting
 from .leading import LeadFile
 
@@ -29,11 +31,13 @@ class Barrier:
 
     def __init__(self, folder: str, job: str, key: str, grace: float = 0.0) -> None:
         self._job = job
-        self._file = LeadFile(os.path.join(folder, f".tributary-{job}-{key}.lead"), temporary=True)
+        self._path = os.path.abspath(os.path.join(folder, f".tributary-{job}-{key}.lead"))
+        self._file = LeadFile(self._path, temporary=True)
         self._expected = time.monotonic() + grace
         self._step = 0
         self._passed = collections.Counter[str]()
         self._leads = True
+        self._has_led = False
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
         """Says at which step this process is, and whether it leads.
@@ -44,6 +48,9 @@ class Barrier:
             self._step = step
             self._passed = collections.Counter()
         self._leads = leads
+        if leads and not self._has_led:  # Processes of this launch that come after its exit must not wait for it.
+            self._has_led = True
+            weakref.finalize(self, run_folder.is_first_time, "left", self._path)
         if leads:
             self._file.hold()
             self._file.write({"step": step, "stepping": stepping, "passed": self._passed})
@@ -54,6 +61,9 @@ class Barrier:
         """Says that the leading process has appeared, so that a missing lock means that it has ended."""
         self._expected = 0.0
 
+    def _is_expected(self) -> bool:
+        return time.monotonic() < self._expected and not run_folder.has_happened("left", self._path)
+
     def wait(self, name: str = "") -> None:
         """Returns when the leading process has passed as many barriers of this name in this step."""
         self._passed[name] += 1
@@ -63,7 +73,7 @@ class Barrier:
         began = since = time.monotonic()
         last = None
         told = False
-        while (notice := self._file.read()).held or time.monotonic() < self._expected:
+        while (notice := self._file.read()).held or self._is_expected():
             state = notice.content if notice.held else None
             now = time.monotonic()
             if state != last:
