@@ -1,4 +1,12 @@
-"""Names the evaluations of a process so that equal ones meet, and divides them."""
+"""Names the evaluations of a process so that equal ones meet, and divides them.
+
+A call's topic is a hash of the step, the weights (of quantized ones, the inner tensors), the batches' indexes, samples
+of the first batch, the script's calling lines, and the number of such calls since the process last trained. Callers
+share results only if they have one topic, and their results for batch 0 differ by at most 1e-5 of their size, or the
+precision of a 16-bit type. A caller that is silent for a second and three batches loses its share. Results of up to
+1 MiB in all go to every process. Larger ones go only to callers that need them, and their holder waits for that.
+Results are plain data, never pickles. The leader reports its progress every 30 s.
+"""
 
 import collections
 import functools

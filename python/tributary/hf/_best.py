@@ -20,7 +20,7 @@ class BestCheckpoint(Outcome):
     def __init__(self, folder: str, job: str, last_step: int) -> None:
         super().__init__(hidden_file(folder or ".", f"{job}.outcome"), [job, last_step])
 
-    def publish_state(self, state: Any, metrics: dict) -> None:
+    def publish_state(self, state: Any, metrics: dict, callbacks: dict[str, str]) -> None:
         """Publishes what the leader's `train()` has found."""
         result = {
             "name": state.best_model_checkpoint and os.path.basename(state.best_model_checkpoint),
@@ -28,6 +28,7 @@ class BestCheckpoint(Outcome):
             "step": state.best_global_step,
             "history": state.log_history,
             "metrics": metrics,
+            "callbacks": callbacks,
         }
         self.publish(json.loads(json.dumps(result, default=plain, skipkeys=True)))
 

@@ -34,7 +34,8 @@ def stateful_callbacks(trainer: Any) -> dict[str, Any]:
     return found
 
 
-def _attributes(callback: Any) -> dict:
+def attributes_of(callback: Any) -> dict:
+    """Returns the state that a callback exports."""
     return callback.state().get("attributes", {})
 
 
@@ -68,16 +69,17 @@ class KeptState:
             "best_step": state.best_global_step,
             "best_checkpoint": state.best_model_checkpoint,
             "best_place": self._best,
-            "callbacks": self._callback_texts(),
+            "callbacks": self.save_callbacks(),
             "totals": self._totals.save(),
             "logged_at": trainer._globalstep_last_logged,
             "logs": len(state.log_history),
             "last": state.max_steps,
         }
 
-    def _callback_texts(self) -> dict[str, str]:
+    def save_callbacks(self) -> dict[str, str]:
+        """Returns the small states of the callbacks as text."""
         callbacks = stateful_callbacks(self._trainer)
-        return self._small.texts({name: functools.partial(_attributes, c) for name, c in callbacks.items()})
+        return self._small.texts({name: functools.partial(attributes_of, c) for name, c in callbacks.items()})
 
     def load(self, saved: dict) -> list[Any]:
         """Continues from a result of `save`, and returns the callbacks whose state that has."""
@@ -89,11 +91,16 @@ class KeptState:
         self._wrote_best = False
         trainer._globalstep_last_logged = saved["logged_at"]
         self._totals.load(saved["totals"])
-        callbacks = {name: c for name, c in stateful_callbacks(trainer).items() if name in saved["callbacks"]}
-        own = self._callback_texts()
+        return self.load_callbacks(saved["callbacks"])
+
+    def load_callbacks(self, texts: dict[str, str]) -> list[Any]:
+        """Loads a result of `save_callbacks`, and returns the callbacks whose state that has."""
+        trainer = self._trainer
+        callbacks = {name: c for name, c in stateful_callbacks(trainer).items() if name in texts}
+        own = self.save_callbacks()
         for name, callback in callbacks.items():
-            if own.get(name) != saved["callbacks"][name]:  # A copy would replace objects that the script shares.
-                vars(callback).update(from_text(saved["callbacks"][name], trainer.args.device))
+            if own.get(name) != texts[name]:  # A copy would replace objects that the script shares.
+                vars(callback).update(from_text(texts[name], trainer.args.device))
         return list(callbacks.values())
 
     def save_history(self) -> None:

@@ -14,6 +14,7 @@ from .._evaluation.effects import replacing
 from .._frameworks.job_state import JobState, before_first_batch
 from .._wrap.schedulers import SchedulerReplay
 from ._forms import Form
+from ._seen import SeenEvents
 from ._state import KeptState
 from ._steering import SteeringWatch, in_every_process
 from ._totals import WINDOW, Totals
@@ -40,6 +41,7 @@ class StepEnds:
         self._rate: Optional[float] = None  # of that step
         self._epoch: Optional[int] = None  # the one that has begun for the callbacks, and has not ended
         self._rewound: list = []  # the callbacks whose loaded state is from before that beginning
+        self._seen = SeenEvents(trainer)
         self._steering = SteeringWatch(trainer)
         self._warn = WarnOnce()
         self._has_begun = False  # whether the evaluation before the first step is over
@@ -66,7 +68,7 @@ class StepEnds:
         if epoch != self._epoch:
             self._event("on_epoch_begin")
         elif self._rewound:
-            with replacing(trainer.callback_handler, callbacks=self._rewound):
+            with replacing(trainer.callback_handler, callbacks=self._seen.replay("on_epoch_begin", self._rewound)):
                 self._event("on_epoch_begin")
         self._epoch = epoch
         self._rewound = []
@@ -113,7 +115,8 @@ class StepEnds:
 
     def _event(self, name: str) -> None:
         trainer = self._trainer
-        trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
+        with contextlib.nullcontext() if trainer._leads or self._job is None else self._seen.recording(name):
+            trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
         if name == "on_epoch_end":
             self._epoch = None
 
@@ -146,15 +149,33 @@ class StepEnds:
             with self._watching():
                 self._log_evaluate_and_save()
             return
-        evaluates = trainer.control.should_evaluate
+        asked = self._log_alone()
+        callbacks = in_every_process(trainer.callback_handler.callbacks)
+        if callbacks and (asked.should_evaluate or asked.should_save):
+            trainer.control.should_evaluate = asked.should_evaluate
+            trainer.control.should_save = asked.should_save
+            with replacing(trainer.callback_handler, callbacks=callbacks), replacing(trainer, _save_checkpoint=_skip):
+                self._call_trainer(None)
+        elif asked.should_evaluate:
+            trainer._evaluations.help_leader(trainer)
+
+    def _log_alone(self) -> TrainerControl:
+        """Logs in a process that does not lead, and returns the requests for an evaluation and a save."""
+        trainer = self._trainer
         handler = trainer.callback_handler
+        asked = copy.copy(trainer.control)
         trainer.control.should_evaluate = trainer.control.should_save = False
-        # With DiLoCo, each process has only its own figures.
-        on_log = handler.on_log if self._job is None else functools.partial(_without_requests, handler.on_log)
+        on_log = handler.on_log
+        if self._job is not None:  # With DiLoCo, each process has only its own figures.
+            on_log = functools.partial(_asking_in, asked if self._has_job_figures else copy.copy(asked), on_log)
         with replacing(handler, on_log=on_log):
             self._log_evaluate_and_save()
-        if evaluates:
-            self._evaluate_for_leader()
+        return asked
+
+    @property
+    def _has_job_figures(self) -> bool:
+        """Whether the logs of this process cover all ranks."""
+        return self._trainer._leads or bool(in_every_process(self._trainer.callback_handler.callbacks))
 
     def _watching(self) -> ContextManager[None]:
         has_peers = self._form is not None and self._trainer._job_ranks > 1
@@ -177,6 +198,12 @@ class StepEnds:
         if trainer.control.should_log:
             trainer._tr_loss.copy_(torch.tensor(float(self.totals.unlogged)))  # fill_ raises an error on overflow.
             self.totals.unlogged = 0.0
+        self._call_trainer(grad_norm)
+        if trainer._leads:
+            self.kept.note_checkpoint()
+
+    def _call_trainer(self, grad_norm: Optional[float]) -> None:
+        trainer = self._trainer
         trainer._maybe_log_save_evaluate(
             trainer._tr_loss,
             grad_norm,
@@ -187,14 +214,13 @@ class StepEnds:
             trainer._began,
             learning_rate=self._rate,
         )
-        self.kept.note_checkpoint()
 
     def _add_up(self) -> Optional[float]:
         """Updates the totals if they are needed, and then returns the gradient's norm."""
         trainer = self._trainer
         step = trainer.state.global_step
         control = trainer.control
-        if self._job is None or not trainer._leads:
+        if self._job is None or not self._has_job_figures:
             self.totals.add_until(step)
             return None if self._form is None else self._form.grad_norm
         needed = control.should_log or control.should_evaluate or control.should_save
@@ -284,7 +310,7 @@ class StepEnds:
         trainer = self._trainer
         handler = trainer.callback_handler
         seen = self._asked
-        obeys = trainer._leads or bool(in_every_process(handler.callbacks))
+        obeys = self._has_job_figures
         if not seen and trainer.state.global_step != step - 1:
             trainer._set_step(step - 1)
             self.begin_epoch()
@@ -300,9 +326,9 @@ class StepEnds:
             self._rate = float(trainer.optimizer.param_groups[0]["lr"])
             self._schedule.move(step)
             for event in self._end_events(step, last=step == trainer._last_step or step == saved["last"]):
-                # Callbacks whose state is not loaded must not see an event twice.
-                told = handler.callbacks if obeys and event not in seen else loaded
-                if event in seen:
+                told = handler.callbacks if obeys else loaded
+                if event in seen:  # No callback should see an event twice.
+                    told = self._seen.replay(event, loaded)
                     _add_requests(trainer.control, seen[event])
                 with replacing(handler, callbacks=told), replacing(trainer.state, max_steps=saved["last"]):
                     with self._guard(event):
@@ -358,13 +384,17 @@ class StepEnds:
         return before_first_batch(self._trainer.job, f"{what} of step {self._step}")
 
 
-def _without_requests(
-    on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
+def _asking_in(
+    asked: TrainerControl, on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
 ) -> Any:
-    """Runs `on_log` in a process whose figures cover only its own ranks, and drops what the callbacks ask for."""
-    on_log(args, state, copy.copy(control), *more, **options)
+    """Runs `on_log` in a process that does not lead. The callbacks' requests go to `asked`, and not to the trainer."""
+    vars(asked).update(vars(on_log(args, state, asked, *more, **options)))
     control.should_log = False
     return control
+
+
+def _skip(*args: Any, **options: Any) -> None:
+    pass
 
 
 def _add_requests(control: TrainerControl, asked: TrainerControl) -> None:

@@ -1,4 +1,12 @@
-"""Reads one rank's examples of an iterable data set, from any position on."""
+"""Reads one rank's examples of an iterable data set, from any position on.
+
+A `datasets.IterableDataset` of version 5.0 or later continues from its `state_dict()`: it skips to its place within the
+current file, and maps one batch of every rank again. That holds for files, tables and generators with `map`, `filter`,
+`select_columns`, `with_format("torch")`, `skip`, `take`, `concatenate_datasets` and `interleave_datasets`. All other
+streams are read again from the start of the epoch: other classes, positions that 0.8.0 has saved, and streams with
+`shuffle`, `repeat`, `split_dataset_by_node`, or a function that is asynchronous, takes Arrow tables or has variables
+that change.
+"""
 
 import contextlib
 import copy
