@@ -19,6 +19,8 @@ def final_state_dict(job: str, connection: dict, model: torch.nn.Module, optimiz
     It has the key `missing` if the optimizer ran in the workers, or if its state has other shapes than the parameters.
     """
     out = {**optimizer.state_dict(), "state": {}, "job": job}
+    if not updates:  # The job's zeros are no state yet.
+        return out
     names = {id(p): own_name(name) for name, p in unwrap(model).named_parameters()}
     with contextlib.suppress(TributaryError):
         translations = [translate(optimizer, group)[0] for group in optimizer.param_groups]

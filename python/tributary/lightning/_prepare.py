@@ -1,4 +1,8 @@
-"""Calls `prepare_data` once, as DDP does, unless a process needs the call for its own variables."""
+"""Calls `prepare_data` once, as DDP does, unless a process needs the call for its own variables.
+
+A process skips the call if a running process with the same working directory has made it, and that call has changed no
+attribute, variable or random generator. Each machine makes its own call, unless `prepare_data_per_node` is false.
+"""
 
 import inspect
 import os

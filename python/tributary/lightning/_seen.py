@@ -2,6 +2,10 @@
 
 That process has run them already. It repeats the end of the step only for Lightning's own callbacks and loggers, which
 write in the leader alone. In place of each hook of the script, it repeats what that hook did to the trainer.
+
+All hooks run again after a rollback. Otherwise a hook runs again, with a warning, in two cases. That of a subclass of
+ModelCheckpoint is the save which the last leader may not have made. And a callback whose state is large, or differs
+from the leader's, has gone back to a state that has yet to see the hook.
 """
 
 import contextlib
@@ -12,9 +16,10 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.once import WarnOnce
 from .._base.script_files import is_library
 from .._evaluation.effects import replacing
-from .._frameworks.job_state import SmallStates
+from .._frameworks.job_state import SmallStates, warn_of_second_call
 from .._loop.objects import from_text
 from ._contract import package_of
 
@@ -30,6 +35,7 @@ class _Effects:
     """What one call of a hook has done."""
 
     before: Optional[str]  # the state of its callback, or None if that is large or no plain data
+    score: Optional[float]  # that an EarlyStopping has monitored
     after: Optional[str] = None
     stops: bool = False
     logs: Calls = dataclasses.field(default_factory=list)
@@ -51,8 +57,11 @@ class _Moment:
 class SeenHooks:
     """Records the latest moments while this process does not lead, and replays those that come again."""
 
-    def __init__(self, trainer: Any) -> None:
+    def __init__(self, trainer: Any, job: str) -> None:
         self._trainer = trainer
+        self._job = job
+        self._kinds = sys.modules[package_of(trainer)].callbacks
+        self._warn = WarnOnce()
         self._moments: dict[tuple, _Moment] = {}
         self._states = SmallStates()
         self._step = 0
@@ -84,9 +93,7 @@ class SeenHooks:
     def _of_script(self, hooks: tuple[str, ...]) -> Iterator[tuple[str, Any, str]]:
         """Yields the profiler's name, the owner and the name of each hook that the script has written."""
         trainer = self._trainer
-        kinds = sys.modules[package_of(trainer)].callbacks
-        monitors = kinds.Checkpoint, kinds.EarlyStopping
-        owners = [(f"[Callback]{c.state_key}", c) for c in trainer.callbacks if not isinstance(c, monitors)]
+        owners = [(f"[Callback]{c.state_key}", c) for c in trainer.callbacks]
         owners.append((f"[LightningModule]{type(trainer.lightning_module).__name__}", trainer.lightning_module))
         for label, owner in owners:
             for hook in hooks:
@@ -98,6 +105,12 @@ class SeenHooks:
         if owner is self._trainer.lightning_module:  # A takeover leaves the module as it is.
             return ""
         return self._states.texts({owner.state_key: owner.state_dict}).get(owner.state_key)
+
+    def _score_of(self, owner: Any) -> Optional[float]:
+        if not isinstance(owner, self._kinds.EarlyStopping):
+            return None
+        score = self._trainer.callback_metrics.get(owner.monitor)
+        return None if score is None else float(torch.as_tensor(score).sum().nan_to_num())
 
     def _record(self, moment: _Moment, own: Callable[[], Any]) -> None:
         """Observes the hooks through the profiler, because the script may copy or pickle its objects in them."""
@@ -121,7 +134,7 @@ class SeenHooks:
     @contextlib.contextmanager
     def _observing(self, owner: Any) -> Iterator[_Effects]:
         trainer = self._trainer
-        effects = _Effects(self._state_of(owner))
+        effects = _Effects(self._state_of(owner), self._score_of(owner))
         stopped = trainer.should_stop
         with _noting(trainer, "save_checkpoint", effects.saves):
             with _noting(trainer.fit_loop.epoch_loop._results, "log", effects.logs):
@@ -134,7 +147,7 @@ class SeenHooks:
         with contextlib.ExitStack() as stack:
             for name, owner, hook in self._of_script(moment.hooks):
                 if effects := next(recorded.get(name, iter(())), None):
-                    stand_in = functools.partial(self._repeat, effects, owner, getattr(owner, hook))
+                    stand_in = functools.partial(self._repeat, effects, owner, hook, getattr(owner, hook))
                     stack.enter_context(replacing(owner, **{hook: stand_in if has_effects else lambda *_: None}))
             if moment.hooks is VALIDATION:
                 self._replay_validation(moment)
@@ -151,13 +164,23 @@ class SeenHooks:
                 connector.log_metrics(*args, **options)
             loop.on_run_end()
 
-    def _repeat(self, effects: _Effects, owner: Any, hook: Callable, *args: Any) -> None:
+    def _reason_to_run(self, effects: _Effects, owner: Any) -> str:
+        """Returns why a hook has to run again, or "" if its recorded effects are enough."""
+        if isinstance(owner, self._kinds.Checkpoint):
+            return "a new leader repeats the last save"
+        if effects.before is None or effects.after is None:
+            return "its state is too large to compare with the last leader's, or is no plain data"
+        if self._state_of(owner) not in (effects.before, effects.after) or self._score_of(owner) != effects.score:
+            return "its state or its metric differs from the last leader's"
+        return ""
+
+    def _repeat(self, effects: _Effects, owner: Any, name: str, hook: Callable, *args: Any) -> None:
         trainer = self._trainer
-        state = self._state_of(owner)
-        if state is None or effects.after is None or state not in (effects.before, effects.after):
-            hook(*args)  # The callback now has the last leader's state, which has yet to see the hook.
+        if reason := self._reason_to_run(effects, owner):
+            warn_of_second_call(self._warn, self._job, owner, name, reason)
+            hook(*args)
             return
-        if state != effects.after:
+        if effects.after is not None and self._state_of(owner) != effects.after:
             owner.load_state_dict(from_text(effects.after, trainer.strategy.root_device))
         trainer.should_stop |= effects.stops
         for log_args, options in effects.logs:

@@ -8,6 +8,7 @@ from typing import Any, Optional, Union
 import torch
 
 from .._wrap.schedulers import SchedulerReplay
+from ._outputs import model_checkpoints
 
 HISTORY = 1 << 20  # bytes of earlier states in the file, for a job that goes back to a checkpoint
 
@@ -118,6 +119,8 @@ class SharedState:
             "epoch": trainer.current_epoch,
             "stops": bool(trainer.should_stop),
             "within_step": within_step,
+            "batches": trainer.fit_loop.epoch_loop.batch_progress.state_dict(),
+            "last_saved": {c.state_key: c._last_checkpoint_saved for c in model_checkpoints(trainer)},
         }
 
     def end_at(self, step: int) -> dict:
@@ -126,7 +129,7 @@ class SharedState:
         return state.get("end", {}) if state is not None and state["step"] == step else {}
 
     def restore_end(self, step: int) -> None:
-        """Gives the trainer the metrics and the epoch with which the leader has ended the training."""
+        """Gives the trainer the metrics and the counters with which the leader has ended the training."""
         trainer = self._trainer
         if end := self.end_at(step):
             trainer._logger_connector._callback_metrics = end["metrics"]
@@ -134,6 +137,9 @@ class SharedState:
             trainer.should_stop = end["stops"]
             for tracker in trainer.fit_loop.epoch_progress.total, trainer.fit_loop.epoch_progress.current:
                 tracker.ready = tracker.started = tracker.processed = tracker.completed = end["epoch"]
+            trainer.fit_loop.epoch_loop.batch_progress.load_state_dict(end["batches"])
+            for c in model_checkpoints(trainer):  # If it has saved nothing, it saves in on_train_end.
+                c._last_checkpoint_saved = end["last_saved"].get(c.state_key, "")
 
     def _history(self, step: int) -> list[tuple[int, bytes]]:
         """Returns the file's states before a step, the newest first, as far as they are small."""

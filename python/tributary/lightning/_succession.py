@@ -64,22 +64,31 @@ class Succession:
             self._shared.forget_own()
             saved = None
         self.owed = saved if leads else None
+        begins = step == self._first and not self._has_ended_within(step)
         if saved is not None:
             self._load_from_job(saved, step)
-        elif step > self._first:
+        elif not begins:
             self._load_from_file(step, epoch_steps)
         elif self._has_pushed:
             self._kept.load(self._initial, step)
             self._trainer._logger_connector.reset_results()  # They have another rank's numbers, or those of lost steps.
         if leads:
-            self._take_outputs(self._initial if step == self._first else saved, step)
+            self._take_outputs(self._initial if begins else saved, step, begins)
+
+    def _has_ended_within(self, step: int) -> bool:
+        """Reports whether the training has stopped after some batches of a further step, which the job lacks."""
+        return self._opt._due.ended and bool(self._shared.end_at(step).get("within_step"))
+
+    def owes_train_end(self, step: int) -> bool:
+        """Reports whether this process has no step to repeat, but the last leader may have died in `on_train_end`."""
+        return self._opt.leads and repeats_last_save(self._opt.job) and self._has_ended_within(step)
 
     def _keeps_files(self, saved: dict, step: int) -> bool:
         """Reports whether the job had finished, and its last checkpoint needs no repetition or would suffer by one."""
         is_finished = isinstance(self._opt, Finished)
         if is_finished and has_own_eval(self._trainer.optimizers):
             return True
-        if self._opt._due.ended and self._shared.end_at(step).get("within_step"):  # The job lacks those batches.
+        if self._has_ended_within(step):
             return True
         if repeats_last_save(self._opt.job) or not (is_finished or saved["steps"] < self._opt.steps):
             return False
@@ -117,15 +126,15 @@ class Succession:
                 self._shared.path,
             )
 
-    def _take_outputs(self, saved: Optional[dict], step: int) -> None:
+    def _take_outputs(self, saved: Optional[dict], step: int, begins: bool) -> None:
         # The log of a job that had finished may have later rows, such as those of a test.
         others = self.outputs.take_over(step, saved and saved["outputs"], cuts_logs=not self.is_extended)
-        if step == self._first:
+        if begins:
             self._shared.create()
         elif not self._has_led:
             begin_new_versions(others)
         self.outputs.note_logs()
-        if step == self._first:  # A rollback keeps the earlier rows, such as those of validate() or of another fit.
+        if begins:  # A rollback keeps the earlier rows, such as those of validate() or of another fit.
             self._initial["outputs"] = self.outputs.save()
         self._has_led = True
 
