@@ -2,13 +2,14 @@
 
 import importlib.util
 import pathlib
+import re
 import tempfile
 import unittest
 
 from cluster import LONG, SOAK, long
 from conformance import draw
-from conformance.__main__ import PAGE, page
-from conformance.accepted import is_accepted
+from conformance.__main__ import PAGE
+from conformance.accepted import is_accepted, manual
 from conformance.cases import Refused, make_runs, unaccepted
 from conformance.compare import against_undisturbed, against_ddp
 from conformance.draw import Failure
@@ -16,6 +17,36 @@ from conformance.runs import Event, Run, Runner
 
 HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("transformers", "accelerate", "pytorch_lightning", "rich")))
 DRAWN_SEEDS = range(200 if SOAK else 12 if LONG else 0)
+
+# If a process that does not lead had the claim, the one that may lead would not get it, and neither would save.
+CLAIMS_ONLY_TO_LEAD = """
+from tributary.hf import _trainer
+
+def has_had_leader(*args, own=_trainer.has_had_leader):
+    if own(*args):
+        _trainer.claim_folder = None
+        return True
+    return False
+
+_trainer.has_had_leader = has_had_leader
+"""
+# The other process finds no trace of the leader at the last barrier, as under a launcher without a shared run folder.
+LEADER_HAS_LEFT = """
+from unittest import mock
+from tributary._launch import barrier, leading
+from tributary.lightning import _fit
+
+def wait(self, name="", own=barrier.Barrier.wait):
+    if name != "the end of fit":
+        return own(self, name)
+    with mock.patch.object(leading.LeadFile, "read", return_value=leading.Notice(False, {})), \\
+            mock.patch.object(barrier.run_folder, "has_happened", return_value=False), \\
+            mock.patch.object(barrier, "say_waiting", side_effect=AssertionError("it waits")):
+        own(self, name)
+
+_fit.ARRIVAL = float("inf")
+barrier.Barrier.wait = wait
+"""
 
 
 @unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers, accelerate, pytorch_lightning and rich are not installed")
@@ -31,11 +62,9 @@ class Seeds(unittest.TestCase):
     def folder(self):
         return pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="tributary-")))
 
-    def check(self, name, *failures, **needed):
-        """Returns the runs of a seed. `needed` has the options for which the test has chosen it."""
-        options = draw.configuration(name)
-        self.assertEqual({key: options[key] for key in needed}, needed)
-        runs = dict(make_runs(self.runner, self.folder(), name, failures))
+    def check(self, name, *failures, **fixed):
+        """Returns the runs of a seed. `fixed` has the options that the test needs."""
+        runs = dict(make_runs(self.runner, self.folder(), name, failures, **fixed))
         for label, differences in unaccepted(runs).items():
             self.fail("\n".join([f"{name} {label} {runs[label].failure}", *map(str, differences), runs[label].log]))
         for failure, run in zip(failures, list(runs.values())[2:]):
@@ -45,12 +74,31 @@ class Seeds(unittest.TestCase):
     def test_trainer_loses_its_leader_in_an_evaluation(self):
         """The second failure is in the last evaluation, and the best weights are earlier ones."""
         runs = self.check("hf:211", Failure("stay away", "on_evaluate", 2, True), Failure("stay away", "on_evaluate", 6, True),
-                          eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, misled=True)
+                          eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, steer_in="on_evaluate", misled=True,
+                          stateful=True, prelude=CLAIMS_ONLY_TO_LEAD)
         self.assertNotIn("on_evaluate changes", runs["undisturbed"].log)
         self.assertNotIn("does not run", runs["undisturbed"].log)
 
-    def test_trainer_stops_despite_sigterm(self):
-        self.check("hf:204", Failure("SIGTERM", "on_evaluate", 2, True), ask="should_training_stop", ask_in="on_evaluate", ask_at=2)
+    def test_trainer_stops_despite_sigterm_and_the_stop_command(self):
+        self.check("hf:204", Failure("SIGTERM", "on_evaluate", 2, True), Failure("stop", "on_evaluate", 2, True),
+                   ask="should_training_stop", ask_in="on_evaluate", ask_at=2, steer=False)
+
+    def test_trainer_steers_by_saves_and_logs(self):
+        for event in "on_save", "on_log":
+            with self.subTest(event):
+                runs = self.check("hf:211", steer=True, steer_in=event, data="ordered", log="steps", log_every=1, best=False, save="best",
+                                  accumulate=1, batches=3, eval="steps", every=2, ask="should_evaluate", ask_in="on_log", ask_at=3)
+                self.assertNotIn(" changes ", runs["undisturbed"].log)
+
+    def test_trainer_warns_of_callbacks_that_steer_one_process(self):
+        for name, fixed, text in (("on_save", {"everywhere": False}, "Steering.on_save changes "),
+                                  ("on_log", {"everywhere": False}, "Steering.on_log changes "),
+                                  ("on_save", {"ask": "should_save", "ask_in": "on_evaluate"}, "Recorder.on_evaluate changes control.should_save")):
+            with self.subTest(text):
+                options = draw.configuration("hf:211", steer=True, steer_in=name, log="steps", eval="steps", every=2, ask_at=2, best=False,
+                                             save="epoch", accumulate=1, **fixed)
+                log = self.runner.job(self.folder() / "run", options).log
+                self.assertEqual(log.count(text), 1, log)
 
     def test_trainer_says_what_it_does_not_honour(self):
         runs = self.check("hf:9", ask="should_epoch_stop", subclass="clipping")
@@ -59,11 +107,28 @@ class Seeds(unittest.TestCase):
 
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""
-        self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),
-                   bar=True, datamodule=True, subclass="module", save="best", stateful=True, epochs=2)
+        runs = self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),
+                          bar=True, datamodule=True, subclass="module", save="best", stateful=True, epochs=2, own_monitors=True, patience=2)
+        self.assertEqual(set(re.findall(r"(\w+)\.\w+ runs a second time", runs["failure-0"].log)), {"OwnModelCheckpoint"})
 
-    def test_lightning_stops_despite_ctrl_c(self):
-        self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), ask="stop", ask_in="on_validation_end")
+    def test_lightning_stops_despite_ctrl_c_and_the_stop_command(self):
+        self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), Failure("stop", "on_validation_end", 4, True),
+                   ask="stop", ask_in="on_validation_end")
+
+    def test_lightning_stops_within_its_first_step(self):
+        """The only checkpoint is that of on_train_end."""
+        self.check("lightning:5003", Failure("SIGTERM", "on_fit_end", 0, True), Failure("stay away", "on_save_checkpoint", 0, True),
+                   accumulate=3, val_interval=0.5, patience=1, save="steps", last=True, logger="csv", test=True)
+
+    def test_lightning_keeps_the_files_and_the_losses_of_rank_zero(self):
+        """The first failure leaves rank 1's loss in the survivor. After the second, a rerun repeats a batch that has saved."""
+        self.check("lightning:1", Failure("stay away", "on_train_batch_start", 0, True), Failure("kill", "fitted", 4, True),
+                   data="ordered", batches=4, accumulate=2, epochs=2, max_steps=-1, limit_batches=1.0, val_interval=1.0, patience=0,
+                   logger="csv", ask="save", ask_in="on_train_batch_end", ask_at=2)
+
+    def test_lightning_does_not_wait_for_a_leader_that_has_published_its_result(self):
+        run = self.runner.job(self.folder() / "run", draw.configuration("lightning:1", prelude=LEADER_HAS_LEFT))
+        self.assertEqual((run.status, "Error" in run.log), (0, False), run.log)
 
     def test_lightning_stops_within_a_step_and_runs_again(self):
         self.check("lightning:0", Failure("kill", "fitted", 4, True), ask="save", accumulate=3, val_interval=0.5, patience=2)
@@ -108,4 +173,4 @@ class Comparison(unittest.TestCase):
             self.assertEqual(self.kinds(against_undisturbed, run), want)
 
     def test_the_manual_has_the_accepted_differences(self):
-        self.assertEqual(PAGE.read_text(), page(), "run python -m conformance in python/tests")
+        self.assertEqual(PAGE.read_text(), manual(), "run python -m conformance in python/tests")

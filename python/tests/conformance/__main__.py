@@ -2,7 +2,7 @@
 
     python -m conformance FOLDER hf:0-49 lightning:7
 
-A seed that the folder has is only compared again. Without arguments, this writes the manual's list.
+A seed that the folder has is only compared again. Without arguments, this writes the manual's page.
 """
 
 import argparse
@@ -16,12 +16,6 @@ from .cases import Refused, make_runs, unaccepted
 from .runs import Run, Runner
 
 PAGE = pathlib.Path(__file__).resolve().parents[3] / "docs/reference/framework-differences.md"
-MARK = "<!-- The rest is generated: run `python -m conformance` in python/tests. -->\n\n"
-
-
-def page():
-    """Returns the manual's page with the present list."""
-    return PAGE.read_text().partition(MARK)[0] + MARK + accepted.manual()
 
 
 def names_in(ranges):
@@ -50,7 +44,7 @@ def main():
     parser.add_argument("--patience", type=float, default=120, help="seconds after which a run counts as hanging")
     options = parser.parse_args()
     if options.folder is None:
-        PAGE.write_text(page())
+        PAGE.write_text(accepted.manual())
         return 0
     agrees = True
     runner = None

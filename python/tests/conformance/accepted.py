@@ -1,4 +1,4 @@
-"""The differences that we accept. The manual's list is generated from this table.
+"""The differences that we accept. The manual's page is generated from this table.
 
 Add a row only if a warning reports the difference, or if it cannot change a model, a decision to stop or a saved result.
 """
@@ -13,7 +13,19 @@ BATCH_HOOKS = {"on_step_begin", "on_substep_end", "on_pre_optimizer_step", "on_o
                "on_train_batch_end", "on_before_backward", "on_after_backward", "on_before_zero_grad", "on_before_optimizer_step"}
 EVALUATION_BATCH_HOOKS = {f"on_{stage}_batch_{edge}" for stage in ("validation", "test") for edge in ("start", "end")}
 FINAL_HOOKS = {"hf": {"on_train_end", "result"}, "lightning": {"on_fit_end", "fitted", "result"}}
-TITLES = {"": "Both", "hf": "`Trainer`", "lightning": "Lightning"}
+TITLES = {"": "Both frameworks", "hf": "`Trainer`", "lightning": "Lightning"}
+INTRODUCTION = """\
+# Differences from DDP
+
+<!-- Generated: edit python/tests/conformance/accepted.py, and run `python -m conformance` in python/tests. -->
+
+Under `tributary run`, a script for [`Trainer` or Lightning](../frameworks.md) sees the same hooks and values as under
+DDP, and saves the same files. The leader is the process that logs and saves, like DDP's rank 0.
+
+A [test](../../python/tests/conformance/__init__.py) checks this with random configurations. It compares a job with plain
+DDP, and then with runs in which a process is killed, the launcher gets a signal, or the job rolls back. It accepts only
+the following differences.
+"""
 
 
 class Row(NamedTuple):
@@ -45,7 +57,7 @@ def leader_evaluates(d, run):
     if d.place == "on_prediction_step":
         return bool(run.failure) or (d.role, d.kind) in (("leader", "adds"), ("other", "lacks"))
     if d.field == ("training",):  # Each training step sets the mode again.
-        return d.role in ("other", "survivor")
+        return d.role == "other" or d.role == "survivor" and d.place in ("on_epoch_begin", "on_step_begin", "on_log")
     return (d.role, d.kind) == ("other", "lacks") and d.place in ("on_evaluate", "on_save")
 
 
@@ -70,16 +82,21 @@ def unsynced(d, run):
 
 
 def hooks_of_ranks(d, run):
-    if d.role != "survivor" or d.place not in BATCH_HOOKS:
-        return False
-    # A later rank's hooks follow those of rank 0, with the scheduler's step and a validation within the step.
-    follows_validation = run.options["accumulate"] > 1 and d.field[:1] in (("metrics",), ("best",), ("stop",))
-    return d.kind == "repeats" or d.field == ("rate",) or follows_validation
+    return (d.role, d.kind) == ("survivor", "repeats") and d.place in BATCH_HOOKS
+
+
+def _reads_validation(d):
+    return d.role == "survivor" and d.place in BATCH_HOOKS and d.field[:1] in (("metrics",), ("best",), ("stop",))
+
+
+def inner_validation(d, run):
+    return _reads_validation(d) and "serves several ranks and validates within a step" in run.log
 
 
 def old_weights(d, run):
     is_not_asked_yet = d.field == ("stop",) and not d.got  # The script asks to stop by its global_step.
-    return bool(run.failure) and (d.field == ("weights",) or is_not_asked_yet) and d.place in ("on_optimizer_step", "on_train_batch_end")
+    is_old = d.field in (("weights",), ("rate",)) or is_not_asked_yet
+    return bool(run.failure) and is_old and d.place in ("on_optimizer_step", "on_train_batch_end")
 
 
 def restarted(d, run):
@@ -101,7 +118,9 @@ def late_stop(d, run):
     if d.place in FINAL_HOOKS[run.options["framework"]]:
         return False
     is_last_step = d.step >= run.trace_of(True)[-1].step
-    return d.kind in ("adds", "lacks", "reorders") and is_last_step or d.field[:1] in (("best",), ("metrics",))
+    if run.options["framework"] == "hf":
+        return is_last_step and d.kind == "adds" and d.place in (*BATCH_HOOKS, "on_epoch_begin")
+    return is_last_step and d.kind in ("adds", "lacks") or d.field[:1] in (("best",), ("metrics",))
 
 
 def killed_after_the_end(d, run):
@@ -121,9 +140,20 @@ def repeated_step(d, run):
         return False
     if d.kind == "repeats":
         return d.place in ("on_log", "on_save_checkpoint")
-    repeated = BATCH_HOOKS if run.options["framework"] == "lightning" else ("on_epoch_begin", "on_step_begin")
-    is_repeated = d.step <= run.failure.step + 1 and (run.options["framework"] == "lightning" or run.failure.how == "rollback")
-    return d.field == ("weights",) and d.place in repeated and is_repeated
+    if d.step > run.failure.step + 1:
+        return False
+    if run.options["framework"] == "hf":
+        return run.failure.how == "rollback" and d.field == ("weights",) and d.place in ("on_epoch_begin", "on_step_begin")
+    return d.field == ("weights",) and d.place in BATCH_HOOKS or run.options["accumulate"] > 1 and _reads_validation(d)
+
+
+def second_call(d, run):
+    # The script's other callbacks have the same state in all processes.
+    return (d.role, d.kind) == ("survivor", "repeats") and f": {d.place} runs a second time" in run.log and "Checkpoint" in d.place
+
+
+def leaders_request(d, run):
+    return d.role != "run" and " changes control.should_" in run.log
 
 
 def later_launch(d, run):
@@ -138,38 +168,55 @@ def rolled_back(d, run):
 
 ROWS = [
     Row("", further_entries,
-        "A checkpoint has a few additional entries, and one process's random state, since seeds follow ranks and steps."),
+        "A checkpoint has a few additional entries. It has the random state of only one process, because the job derives "
+        "its seeds from the rank and the step."),
     Row("", late_resets, "Gradients are cleared, and the trainer's flags are reset, later than under DDP."),
-    Row("", hooks_of_ranks, "The hooks of a batch run once for each rank that a process serves."),
-    Row("", old_weights, "After any but its last rank, a process still has the step's old weights and `global_step`."),
+    Row("", late_stop,
+        "The other processes learn of an early stop only when they send their next gradient. They run the hooks of that "
+        "step, and the job drops the gradient. With Lightning, they may miss the hooks that end the last epoch."),
+    Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank."),
+    Row("", old_weights,
+        "Until such a process has computed its last rank, `on_optimizer_step` and `on_train_batch_end` see the weights, "
+        "the learning rate and the `global_step` from before the update."),
     Row("", restarted,
-        "A restarted process begins the script again, and repeats the hooks of the last step with that step's result."),
-    Row("", late_stop, "The other processes learn of a stop one batch later than the leader."),
-    Row("", killed_after_the_end,
-        "If another process than the leader is killed after the last step, it is not restarted, and the status is 1."),
+        "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
-        "A process that takes the lead repeats the last step's logging and save, with `on_log` or `on_save_checkpoint`. "
-        "The hooks that begin this step, and with Lightning its batches, then see the new weights and make no update."),
+        "A new leader repeats the last step's logging and save, so `on_log` or `on_save_checkpoint` may run twice. With "
+        "Lightning it also repeats that step's batches, whose hooks see the step's result and make no update."),
+    Row("", second_call,
+        "A new leader runs a hook of an epoch's end a second time if it belongs to a subclass of `ModelCheckpoint`, or if "
+        "the callback's saved state differs from the last leader's. A warning names the hook."),
     Row("", rolled_back,
-        "After a rollback, every process runs the hooks of the repeated steps again. The batch that meets the rollback "
-        "ends with the state from before it, and neither logs nor saves."),
-    Row("hf", leader_evaluates, "Only the leader evaluates and saves. The others compute some of its batches."),
-    Row("hf", exact_losses,
-        "`eval_loss` and `train_loss` cover each example and each rank once. DDP pads the evaluation, and may report one "
-        "rank's `train_loss`."),
-    Row("hf", whole_steps,
-        "Every step has all of its batches. Under DDP, an epoch that the accumulation does not divide ends with a shorter step."),
-    Row("hf", unclipped, "The gradient's norm is logged only if the job clips."),
+        "After a rollback, every process runs the hooks of the repeated steps again. In the batch that the rollback "
+        "interrupts, `on_train_batch_end` still sees the later metrics, and neither logs nor saves."),
+    Row("", killed_after_the_end,
+        "If a process other than the leader is killed after the last step, it is not restarted, and the exit status is 1."),
+    Row("hf", leader_evaluates,
+        "Only the leader evaluates and saves. The other processes compute some of the evaluation's batches, and their "
+        "model may stay in training mode."),
     Row("hf", own_logs,
-        "During the training, only the leader has the job's logs and its best metric. Right after a takeover or a "
-        "rollback, the optimizer may show the rate of a later step."),
+        "During the training, only the leader has the job's logs and its best metric. After a failure, hooks may read the "
+        "learning rate of a later step; the update uses the right one."),
+    Row("hf", exact_losses,
+        "`eval_loss` and the metrics cover each example once, and `train_loss` covers all ranks. DDP pads the evaluation "
+        "data, and may report one rank's `train_loss`."),
+    Row("hf", whole_steps,
+        "Every step has all of its batches. Under DDP, an epoch ends with a shorter step if the gradient accumulation does "
+        "not divide its length."),
+    Row("hf", unclipped, "The gradient's norm is logged only if the job clips gradients."),
     Row("hf", epoch_goes_on, "`should_epoch_stop` has no effect, because the step determines the epoch. A warning says so."),
+    Row("hf", leaders_request,
+        "A log, evaluation or save that only the leader requests, as in `on_evaluate`, does not reach callbacks with "
+        "`in_every_process` in the other processes. A warning names the callback that requests it."),
     Row("hf", skipped_method, "A subclass's method does not run if only the original training loop calls it. A warning names it."),
     Row("lightning", whole_validation,
         "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
-    Row("lightning", unsynced, "`sync_dist` has no effect: what `training_step` logs covers rank 0."),
+    Row("lightning", unsynced, "`sync_dist` has no effect: the values that `training_step` logs cover only rank 0."),
+    Row("lightning", inner_validation,
+        "If a validation falls between the accumulated batches of a step, a process with several ranks runs all batches "
+        "of its other ranks on one side of it. A warning says so."),
     Row("lightning", later_launch,
-        "A process that finds the job finished leaves its log as it is, and logs what follows `fit` in a new version."),
+        "A process that finds the job finished keeps the existing CSV log, and logs anything after `fit` in a new version."),
 ]
 
 
@@ -179,9 +226,9 @@ def is_accepted(difference, run):
 
 
 def manual():
-    """Returns the list for docs/reference/framework-differences.md."""
-    parts = []
+    """Returns docs/reference/framework-differences.md."""
+    parts = [INTRODUCTION]
     for framework, title in TITLES.items():
         items = (textwrap.fill(f"* {row.reason}", 120, subsequent_indent="  ") for row in ROWS if row.framework == framework)
-        parts.append(f"### {title}\n\n" + "\n".join(items) + "\n")
+        parts.append(f"## {title}\n\n" + "\n".join(items) + "\n")
     return "\n".join(parts)

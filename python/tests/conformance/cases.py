@@ -8,9 +8,9 @@ class Refused(Exception):
     """The framework alone fails with the drawn configuration, so there is nothing to compare."""
 
 
-def make_runs(runner, folder, name, failures):
+def make_runs(runner, folder, name, failures, **fixed):
     """Yields the label and the result of each run. A failure is a `draw.Failure`, or the number of a drawn one."""
-    options = draw.configuration(name)
+    options = draw.configuration(name, **fixed)
     ddp = runner.ddp(folder / "ddp", options)
     if ddp.status:
         raise Refused(ddp.log)

@@ -121,7 +121,7 @@ def against_undisturbed(undisturbed, run):
         yield Difference("run", "lacks", "result")
     for number, (name, trace) in enumerate(run.traces.items()):
         role = "restarted" if number > 1 else "survivor"
-        if role == "survivor" and run.failure.how != "rollback" and (name == run.hit or run.failure.how.startswith("SIG")):
+        if role == "survivor" and run.failure.how != "rollback" and (name == run.hit or run.failure.ends_launch):
             continue
         if role == "survivor":
             own = collections.Counter(_calls(trace))

@@ -14,6 +14,7 @@ COMMON = {
     "patience": [0, 1, 2],
     "bar": [False, True],
     "ask_at": [2, 3, 4],
+    "stateful": [False, True],
 }
 OPTIONS = {
     "hf": {
@@ -31,6 +32,7 @@ OPTIONS = {
         "watch_gradients": [False, True],
         "subclass": [None, "penalty", "logging", "seq2seq", "clipping"],
         "steer": [False, False, True],
+        "steer_in": ["on_evaluate", "on_save", "on_log"],
         "misled": [False, True],
     },
     "lightning": {
@@ -49,8 +51,8 @@ OPTIONS = {
         "ask": [None, "stop", "save"],
         "ask_in": ["on_train_batch_end", "on_train_epoch_end", "on_validation_end"],
         "test": [False, True],
-        "stateful": [False, True],
         "subclass": [None, "module", "checkpoint", "trainer"],
+        "own_monitors": [False, True],
     },
 }
 FAILURES = [
@@ -63,7 +65,8 @@ class Failure(NamedTuple):
     """What happens once, at the first call of a hook in a step.
 
     After "kill" the launcher restarts the process at once, and after "stay away" the new process waits until another
-    has finished the script. The signals go to the launcher, whose command then runs again. "rollback" kills the server.
+    has finished the script. The signals go to the launcher, and "stop" is `tributary stop`; the launcher's command then
+    runs again. "rollback" kills the server.
     """
 
     how: str
@@ -71,11 +74,16 @@ class Failure(NamedTuple):
     step: int
     leads: bool
 
+    @property
+    def ends_launch(self):
+        return self.how in ("SIGINT", "SIGTERM", "stop")
 
-def configuration(name):
-    """Returns the options for a name such as hf:7."""
+
+def configuration(name, **fixed):
+    """Returns the options for a name such as hf:7. A test may fix some, and add the source code of a `prelude`."""
     framework = name.partition(":")[0]
     c = {option: random.Random(f"{name} {option}").choice(values) for option, values in OPTIONS[framework].items()}
+    c.update(fixed)
     r = random.Random(name)
     c["framework"] = framework
     c["examples"] = 8 * c["batches"] - (r.choice([0, 1, 5]) if c["data"] == "same" else 0)

@@ -93,7 +93,7 @@ class Runner(contextlib.ExitStack):
         _prepare(folder, options, failure)
         how = failure.how if failure else ""
         status = self._with_rollback(folder) if how == "rollback" else self._wait([self._launch(folder)])
-        if how.startswith("SIG") and status != "hangs":
+        if failure and failure.ends_launch and status != "hangs":
             status = self._wait([self._launch(folder)])
         return _collect(folder, options, failure, status)
 
@@ -130,7 +130,7 @@ class Runner(contextlib.ExitStack):
 
 def _prepare(folder, options, failure):
     folder.mkdir(parents=True)
-    (folder / "draw.json").write_text(json.dumps({**options, "failure": failure}))
+    (folder / "draw.json").write_text(json.dumps({**options, "failure": failure, "command": os.path.abspath(PS)}))
 
 
 def _collect(folder, options, failure, status):

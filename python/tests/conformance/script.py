@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import signal
+import subprocess
 import time
 
 import torch
@@ -30,6 +31,8 @@ def fail(how):
     pathlib.Path("hit").write_text(TRACE)
     if how == "rollback":
         wait_for("rolled back")
+    elif how == "stop":
+        subprocess.run([c["command"], "stop", "runs/script"])
     elif how.startswith("SIG"):
         wait_for("launcher")
         os.kill(int(pathlib.Path("launcher").read_text()), getattr(signal, how))
@@ -54,19 +57,28 @@ def hf():
     import transformers
 
     class Steering(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
-        """Changes the loss after each evaluation, in the way that the manual advises."""
+        """Changes the loss after each evaluation, save or log, in the way that the manual advises."""
 
-        in_every_process = True
+        in_every_process = c.get("everywhere", True)
 
         def __init__(self):
             self.scale = 1.0
 
-        def on_evaluate(self, args, state, control, metrics, **_):
-            self.scale *= 0.5 + metrics["eval_score"] / 2
+        def steer(self, args, state, control, metrics=None, logs=None, **_):
+            figures = metrics or logs or {}
+            if "train_loss" not in figures:
+                self.scale *= 0.5 + figures.get("eval_score", 1 / (1 + figures.get("loss", 1) / 100)) / 2
 
         def state(self):
             return {"args": {}, "attributes": {"scale": self.scale}}
 
+    class Counting(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
+        epochs = 0
+
+        def state(self):
+            return {"args": {}, "attributes": {"epochs": self.epochs}}
+
+    setattr(Steering, c["steer_in"], Steering.steer)
     steering = Steering()
 
     class Model(torch.nn.Module):
@@ -98,7 +110,7 @@ def hf():
 
     def see(name, state, **more):
         record(name, state.global_step, state.is_world_process_zero, epoch=state.epoch, history=len(state.log_history),
-               best=[state.best_metric, state.best_model_checkpoint], **more)
+               best=[state.best_metric, state.best_model_checkpoint], counted=getattr(recorder, "epochs", None), **more)
 
     def is_asked(name, step):
         is_due = step >= c["ask_at"] and (c["ask"] == "should_training_stop" or step % c["ask_at"] == 0)
@@ -106,6 +118,8 @@ def hf():
 
     def hook(name):
         def call(self, args, state, control, optimizer, train_dataloader, logs=None, metrics=None, **_):
+            if c["stateful"]:
+                self.epochs += name == "on_epoch_end"
             if is_asked(name, state.global_step):
                 setattr(control, c["ask"], True)
             if c["misled"] and IS_JOB and name == "on_log" and not state.is_world_process_zero:
@@ -119,7 +133,8 @@ def hf():
     unseen = {"on_init_end", "" if c["watch_gradients"] else "on_pre_optimizer_step"}
     hooks = {name: hook(name) for name in dir(transformers.TrainerCallback) if name.startswith("on_") and name not in unseen}
     callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"]
-    callbacks.append(type("Recorder", (transformers.TrainerCallback,), hooks)())
+    recorder = type("Recorder", (Counting if c["stateful"] else transformers.TrainerCallback,), hooks)()
+    callbacks.append(recorder)
     arguments = transformers.Seq2SeqTrainingArguments if c["subclass"] == "seq2seq" else transformers.TrainingArguments
     args = arguments(
         "out", use_cpu=True, report_to=[], learning_rate=0.05, per_device_train_batch_size=4, per_device_eval_batch_size=3,
@@ -253,13 +268,25 @@ def lightning():
 
         return call
 
+    def monitor(base):
+        """Returns the class of a checkpoint or an early stop, which may have hooks of its own."""
+        def own_hook(name):
+            def call(self, *args):
+                getattr(base, name)(self, *args)
+                see(f"Own{base.__name__}.{name}")
+
+            return call
+
+        hooks = {name: own_hook(name) for name in ("on_validation_end", "on_train_epoch_end")}
+        return type(f"Own{base.__name__}", (base,), hooks) if c["own_monitors"] else base
+
     names = [name for name in dir(pl.Callback) if name.startswith("on_") and name != "on_exception"] + ["setup", "teardown"]
     recorder = type("Recorder", (Counting,), {name: hook(name) for name in names})()
-    callbacks = [recorder] + [pl.callbacks.EarlyStopping("score", patience=c["patience"], strict=False)] * bool(c["patience"])
+    callbacks = [recorder] + [monitor(pl.callbacks.EarlyStopping)("score", patience=c["patience"], strict=False)] * bool(c["patience"])
     saving = {"best": {"monitor": "score", "save_top_k": c["top"]},
               "steps": {"every_n_train_steps": 2, "save_top_k": 1 if c["top"] == 1 else -1}}.get(c["save"])
     if saving:
-        callbacks.append((Named if c["subclass"] == "checkpoint" else pl.callbacks.ModelCheckpoint)(save_last=c["last"], **saving))
+        callbacks.append(monitor(Named if c["subclass"] == "checkpoint" else pl.callbacks.ModelCheckpoint)(save_last=c["last"], **saving))
     logger = {"csv": pl.loggers.CSVLogger("out"), "own": Own(), None: False}[c["logger"]]
     trainer = (Saving if c["subclass"] == "trainer" else pl.Trainer)(
         accelerator="cpu", devices=1 if IS_JOB else 2, strategy="auto" if IS_JOB else "ddp", default_root_dir="out", logger=logger,
@@ -285,5 +312,6 @@ def lightning():
     see("result")
 
 
+exec(c.get("prelude", "") if IS_JOB else "", {})
 {"hf": hf, "lightning": lightning}[c["framework"]]()
 pathlib.Path("finished").touch()
