@@ -112,8 +112,10 @@ class Seeds(unittest.TestCase):
         self.assertEqual(set(re.findall(r"(\w+)\.\w+ runs a second time", runs["failure-0"].log)), {"OwnModelCheckpoint"})
 
     def test_lightning_stops_despite_ctrl_c_and_the_stop_command(self):
-        self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), Failure("stop", "on_validation_end", 4, True),
-                   ask="stop", ask_in="on_validation_end")
+        runs = self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), Failure("stop", "on_validation_end", 4, True),
+                          ask="stop", ask_in="on_validation_end")
+        self.assertRegex(runs["failure-1"].log, "(?s)stopped at step 4 .*finished after 4 steps")
+        self.assertNotIn("failed, restart", runs["failure-1"].log)
 
     def test_lightning_stops_within_its_first_step(self):
         """The only checkpoint is that of on_train_end."""
