@@ -117,7 +117,7 @@ var generators = map[string]string{
 	"reference/optimizers.md":            "cmd/internal/commands/catalog/reference_test.go",
 	"reference/packages.md":              "docs/map_test.go",
 	"reference/python.md":                "python/reference.py",
-	"reference/schedules.md":             "cmd/internal/commands/catalog/reference_test.go",
+	"reference/schedules.md":             "cmd/internal/commands/catalog/schedules_test.go",
 	"reference/strategies.md":            "cmd/internal/commands/catalog/reference_test.go",
 	"reference/worlds.md":                "cmd/internal/commands/catalog/reference_test.go",
 	"research/papers.md":                 "cmd/internal/commands/catalog/papers_test.go",
