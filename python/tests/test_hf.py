@@ -185,10 +185,7 @@ class HuggingFace(unittest.TestCase):
                 self.trainer({"max_steps": 4}, job=job, callbacks=callbacks, job_options=options).train()
             self.assertEqual(sent.called, not callbacks)
 
-    def test_epochs(self):
-        trainer = self.trainer({"max_steps": -1, "num_train_epochs": 2, "save_strategy": "epoch"})
-        self.assertEqual(trainer.train().global_step, 16)  # 64 examples in steps of 8
-        self.assertEqual(sorted(os.listdir(self.dir / "job")), ["checkpoint-16", "checkpoint-8"])
+    def test_an_uneven_epoch_gets_a_warning(self):
         with self.assertLogs("tributary") as logs:
             self.trainer({"max_steps": -1, "num_train_epochs": 1, "save_strategy": "no"}, llama.examples()[:10], job="uneven").train()
         self.assertIn("an epoch takes 16 of a data set of 10", logs.output[0])

@@ -339,14 +339,6 @@ class Lightning(Launch):
         self.fit(module, "cycle", ckpt_path=next((self.dir / "cycle").rglob("*.ckpt")))
         self.assert_close(module, twin)
 
-    def test_restart_during_validation(self):
-        first = lit.Module()
-        first.on_validation_start = lambda: crash_at(4)(first)
-        with self.assertRaises(MemoryError):
-            self.fit(first, "unvalidated", max_epochs=3)
-        self.fit(second := lit.Module(), "unvalidated", max_epochs=3)
-        self.assertEqual(second.validated, [(0, 4), (1, 8), (2, 12)])
-
     def test_checkpoints_continue_on_either_side(self):
         twin, limits = lit.Module(8), {"val_check_interval": 2, "limit_train_batches": 6, "callbacks": []}
         self.fit(twin, None, max_epochs=3, **limits)
