@@ -2,6 +2,10 @@
 
 `make test-device DEVICE=cuda` runs this file as a program. As a module of the other tests it takes the simulated GPU
 of gpus.py, on which torch turns autocast and the scaler off.
+
+The program prints the versions, whether CUDA has pinned the shared memory, and the times of a step and of its copies with
+and without packing. It also checks the device's random numbers, a divided evaluation, that packing changes no result, and
+that a finished job frees its model. A missing device is a failure.
 """
 
 import contextlib
