@@ -100,9 +100,9 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 	case !federated && x.Quorum == 0:
 		c.bad("closing.quorum", "got 0, so that no step closes without all ranks, whatever the deadline: want 1 to %d", all)
 	case x.Late == LateCounts && rule != nil && (rule.BesideChanges() || rule.Optional != nil || len(rule.Phases) > 1 || rule.History() > 0):
-		c.bad("closing.late", "%s needs contributions made for the step that they count in: want drop", rule.Name)
+		c.bad("closing.late", "%s needs gradients made for the step that they count in: want drop", rule.Name)
 	case x.Late == LateCounts && s.Encoding.Feedback():
-		c.bad("closing.late", "what %s holds back belongs to the next step: want drop, or another encoding.push", s.Encoding.Push)
+		c.bad("closing.late", "the residual of %s belongs to the next step: want drop, or another encoding.push", s.Encoding.Push)
 	}
 }
 

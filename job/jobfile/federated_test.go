@@ -86,7 +86,7 @@ func TestFederatedMistakes(t *testing.T) {
 		"closing: {grace: 2s}":                                        "closing.grace: got 2s, but without closing.quorum",
 		"closing: {deadline: 2s}":                                     "closing.quorum: got 0, so that no step closes without all ranks",
 		"{federated: {}, closing: {late: maybe}}":                     "closing.late: \"maybe\" is none of drop, count",
-		"{federated: {}, closing: {late: count}, strategy: SCAFFOLD}": "closing.late: scaffold needs contributions made for the step that they count in",
+		"{federated: {}, closing: {late: count}, strategy: SCAFFOLD}": "closing.late: scaffold needs gradients made for the step that they count in",
 		"{staleness: -1, closing: {quorum: 1}}":                       "closing: leave it out: asynchronous",
 		"federated: {clients: 3, min_available_clients: 5}":           "federated.min_available_nodes: got 5, and the job has 3 clients: want 2 more",
 		"{staleness: 1, data: {name: none}, model: {kind: tensors, tensors: [{name: x, shape: [3]}]}, optimizer: {rule: scaffold}}": "staleness: got 1, but scaffold hands out a slot",

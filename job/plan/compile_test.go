@@ -139,7 +139,7 @@ func TestMemory(t *testing.T) {
 	s := tensorsJob(func(s *job.Spec) { s.Ranks, s.Optimizer.Rule, s.MemoryBudget = 16, "lamb", 4<<20 })
 	_, err := Compile(job.NewRecord(s, nil))
 	var ps job.Problems
-	if !errors.As(err, &ps) || ps[0].Path != "memory_budget" || !strings.Contains(err.Error(), "16 ranks × 1 steps × 8 shards per server × 1 chunks × 32KiB make 4MiB of contributions, ") ||
+	if !errors.As(err, &ps) || ps[0].Path != "memory_budget" || !strings.Contains(err.Error(), "16 ranks × 1 steps × 8 shards per server × 1 chunks × 32KiB make 4MiB of gradients, ") ||
 		!strings.Contains(err.Error(), "budget of 4MiB") {
 		t.Errorf("beyond the budget: %v", err)
 	}

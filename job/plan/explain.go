@@ -176,7 +176,7 @@ func (p *Pipeline) closing() string {
 	who := [...]string{
 		round.Everybody: "a step includes every rank",
 		round.Decided:   "the coordinator decides which ranks a step includes, because of " + p.whyDecision(),
-		round.Each:      "there are no steps: a contribution is applied when a shard has all of it",
+		round.Each:      "there are no steps: a gradient is applied when a shard has all of it",
 	}[p.Closing.Who]
 	switch {
 	case p.Closing.Sums:
@@ -186,7 +186,7 @@ func (p *Pipeline) closing() string {
 		}
 		who += p.explainPreviews()
 	case !p.Closing.Atomic():
-		who += "; a chunk is applied as soon as they have pushed it: element-wise rule, contributions combined by coordinate, ranks that can be recomputed"
+		who += "; a chunk is applied as soon as they have pushed it: element-wise rule, gradients combined by coordinate, ranks that can be recomputed"
 	}
 	if p.Privacy != nil {
 		who += "\n" + p.privatePatience()
@@ -202,7 +202,7 @@ func (p *Pipeline) closing() string {
 // patience describes the job's straggler policy: how many contributions a step waits for, and for how long.
 func (p *Pipeline) patience() string {
 	x := p.Spec.StragglerPolicy()
-	s := fmt.Sprintf("it waits for %d contributions", cmp.Or(x.Enough, p.Ranks))
+	s := fmt.Sprintf("it waits for %d gradients", cmp.Or(x.Enough, p.Ranks))
 	if x.Quorum > 0 && x.Quorum < cmp.Or(x.Enough, p.Ranks) {
 		s += fmt.Sprintf(", or for %d", x.Quorum)
 		switch {
@@ -223,17 +223,17 @@ func (p *Pipeline) patience() string {
 		s += "; not much longer than they usually take"
 	}
 	if x.Late {
-		return s + fmt.Sprintf("; a late contribution counts in a later step, up to %d steps later", x.MaxLag)
+		return s + fmt.Sprintf("; a late gradient counts in a later step, up to %d steps later", x.MaxLag)
 	}
-	return s + "; late contributions are dropped"
+	return s + "; late gradients are dropped"
 }
 
 func (p *Pipeline) waitsFor() string {
 	switch solved := !p.Agg.Spec().Streams(); {
 	case solved && p.Rule.Spec().Reductions() > 0:
-		return "the weights of its contributions and sums over all shards"
+		return "the weights of its gradients and sums over all shards"
 	case solved:
-		return "the weights of its contributions"
+		return "the weights of its gradients"
 	}
 	return "sums over all shards"
 }
@@ -326,7 +326,7 @@ func (p *Pipeline) pushed() string {
 		lines = append(lines, "workers get the shadow as their reference, "+when)
 	}
 	if !p.Dense {
-		lines = append(lines, "row-sparse contributions are supported: rows that no rank pushes keep their parameters and state")
+		lines = append(lines, "row-sparse gradients are supported: rows that no rank pushes keep their parameters and state")
 	}
 	return strings.Join(lines, "\n")
 }

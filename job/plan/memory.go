@@ -58,7 +58,7 @@ func (m *Memory) String() string { return m.describe("clients") }
 
 // describe implements String. owners names the participants that keep states on the servers.
 func (m *Memory) describe(owners string) string {
-	parts := []string{fmt.Sprintf("%v of contributions", job.Bytes(m.Staged)), fmt.Sprintf("%v of tables for them", job.Bytes(m.Tables))}
+	parts := []string{fmt.Sprintf("%v of gradients", job.Bytes(m.Staged)), fmt.Sprintf("%v of tables for them", job.Bytes(m.Tables))}
 	if m.Older > 0 {
 		parts = append(parts, fmt.Sprintf("%v of older parameters", job.Bytes(m.Older)))
 	}

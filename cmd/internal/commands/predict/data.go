@@ -17,16 +17,16 @@ type DataCmd struct {
 	File       string   `arg:"" help:"CSV, JSON, Parquet, Excel or libsvm file, plain or gzipped, or a folder of parts; - is standard input." placeholder:"FILE"`
 	More       []string `arg:"" optional:"" help:"Further schemas of sites, which -o combines with the schema FILE." placeholder:"FILE"`
 	Format     string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:"" placeholder:"FORMAT"`
-	Label      string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
-	Separator  string   `help:"As data.separator." placeholder:"CHAR"`
-	Decimal    string   `help:"As data.decimal: point or comma." enum:",point,comma" default:"" placeholder:"MARK"`
-	Missing    string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:"" placeholder:"RULE"`
-	Ignore     []string `help:"As data.ignore: columns to leave out; may be repeated." placeholder:"PATTERN"`
-	Words      []string `help:"As data.words: columns that hold words, even if these look like numbers; may be repeated." placeholder:"PATTERN"`
-	Sheet      string   `help:"As data.sheet: the sheet of a workbook." placeholder:"NAME"`
-	ZeroBased  string   `help:"As data.zero_based: true or false." enum:",true,false" default:"" placeholder:"BOOL"`
-	Regression bool     `help:"As data.regression: read the label as a number, even if its values could be classes." env:"-"`
-	Reading    int      `help:"As data.reading; with 5, -o writes a schema that release 0.8.0 reads (default: the newest)." placeholder:"N" env:"-"`
+	Label      string   `help:"The column to predict, as data.label in a job file." placeholder:"COLUMN"`
+	Separator  string   `help:"Separator of a CSV file, as data.separator (default: detected)." placeholder:"CHAR"`
+	Decimal    string   `help:"Decimal mark of a CSV file, as data.decimal (default: detected)." enum:",point,comma" default:"" placeholder:"MARK"`
+	Missing    string   `help:"What a missing cell causes, as data.missing: an error, the column's mean, or a dropped row." enum:",error,mean,drop" default:"" placeholder:"RULE"`
+	Ignore     []string `help:"Columns to leave out, as data.ignore; may be repeated." placeholder:"PATTERN"`
+	Words      []string `help:"Columns that hold words, even if these look like numbers, as data.words; may be repeated." placeholder:"PATTERN"`
+	Sheet      string   `help:"Sheet of a workbook, as data.sheet." placeholder:"NAME"`
+	ZeroBased  string   `help:"Whether the indexes of a libsvm file start at 0, as data.zero_based (default: detected)." enum:",true,false" default:"" placeholder:"BOOL"`
+	Regression bool     `help:"Read the label as a number, even if its values could be classes, as data.regression." env:"-"`
+	Reading    int      `help:"Version of the rules for reading a table, as data.reading; with 5, -o writes a schema that release 0.8.0 reads (default: the newest)." placeholder:"N" env:"-"`
 	Out        string   `short:"o" help:"Save the file's schema, or the combined schema, here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
 	JSON       bool     `name:"json" help:"Print JSON."`

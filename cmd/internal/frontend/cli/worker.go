@@ -79,7 +79,7 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	} else if res.Ended == worker.Cancelled {
 		end = fmt.Sprintf("stopped; job %q continues with its other workers", c.Job)
 	}
-	if _, err := fmt.Printf("%s: %s; %d contributions pushed\n", name, end, res.Pushed); err != nil {
+	if _, err := fmt.Printf("%s: %s; %d gradients pushed\n", name, end, res.Pushed); err != nil {
 		log.Debug("not printed", "err", err)
 	}
 	if res.Ended == worker.Cancelled { // The job goes on, so exit with an error: success would mean that it has ended.
