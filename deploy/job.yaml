@@ -5,8 +5,11 @@
 #     kubectl create secret generic train-keys --from-file=keys/broker --from-file=keys/operator.creds
 #     kubectl apply -f deploy/job.yaml
 #
-# For another number of pods, change completions, parallelism and --machines. If spot nodes give a pod less time than
-# its terminationGracePeriodSeconds, lower --notice to that time.
+# For another number of pods, change completions, parallelism, --machines and --min-machines. If spot nodes give a pod
+# less time than its terminationGracePeriodSeconds, lower --notice to that time.
+#
+# With --min-machines=3, three pods start when the fourth has not come for --wait, with the same result. That pod joins
+# when it is scheduled. The Job is complete only when it has run too: after the end, it waits for --wait and exits with 0.
 #
 # Three pods run the brokers, and no two of them should fail together, so the pods spread over the nodes.
 # Five or more pods have five brokers, of which any two may fail; add "3" and "4" to the podAntiAffinity then.
@@ -70,7 +73,7 @@ spec:
           image: train
           imagePullPolicy: IfNotPresent
           command: [tributary]
-          args: [run, "--machines=train-0.train,train-1.train,train-2.train,train-3.train", --until-finished, --wait=5m, --notice=600s, --dir=/data, train.py]
+          args: [run, "--machines=train-0.train,train-1.train,train-2.train,train-3.train", --min-machines=3, --until-finished, --wait=5m, --notice=600s, --dir=/data, train.py]
           env: # The image has no account 10001. PyTorch needs a user's name, and libraries keep their caches in the home folder.
             - {name: USER, value: train}
             - {name: HOME, value: /home/train}

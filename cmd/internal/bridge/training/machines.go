@@ -31,6 +31,7 @@ type Place struct {
 	// Prefix starts the names of this machine's workers. Ranks are assigned in the order of names.
 	Prefix  string `json:"prefix,omitempty"`
 	Servers int    `json:"servers,omitempty"` // the length of the list
+	Absent  int    `json:"absent,omitempty"`  // the machines of the list without which the run has started
 	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.
 	Led     string `json:"led,omitempty"`     // a file that a script creates when it leads
 	Log     string `json:"log,omitempty"`     // the file for the logs of connections
@@ -88,20 +89,23 @@ func (m Machines) newRecord(described *job.Spec, q *Description, warn func(strin
 	return rec
 }
 
+// present returns the number of machines for whose workers a new job waits. Nothing that affects its result may depend on it.
+func (m Machines) present() int { return max(1, m.Count-m.Absent) }
+
 // withDefaults sets all defaults in which a new job of --machines differs from other jobs.
 func (m Machines) withDefaults(s job.Spec, q *Description, warn func(string)) *job.Spec {
 	if !q.names("timeouts", "step") {
 		s.Timeouts.Step = job.Duration(stepTimeoutOfMachines)
 	}
 	if s.IsDecentralized() {
-		s.Workers = m.Count * min(s.Workers, m.Processes)
+		s.Workers = m.present() * min(s.Workers, m.Processes)
 		return &s
 	}
 	if q.AnyRanks && s.Ranks == 0 {
 		s.Ranks = m.Ranks
 	}
 	s.Ranks = s.RankCount()
-	s.Workers = min(s.Ranks, m.Count*min(s.Workers, m.Processes))
+	s.Workers = min(s.Ranks, m.present()*min(s.Workers, m.Processes))
 	if s.CanCheckpointAnyStep() && !q.namesCheckpoints() {
 		s.Checkpoint.After = job.Duration(5 * time.Minute) // The default of 100 steps can be an hour's work.
 	}
@@ -116,7 +120,7 @@ func (m Machines) withDefaults(s job.Spec, q *Description, warn func(string)) *j
 		}
 	}
 	if s.HasBundles() { // The processes of a machine share one worker.
-		s.Workers = min(m.Count, s.Ranks/s.Bundle)
+		s.Workers = min(m.present(), s.Ranks/s.Bundle)
 	}
 	if !q.names("chunk") && !q.names("chunks") && !s.HasTables() && !s.HasFragments() && s.Estimator() == nil {
 		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors))

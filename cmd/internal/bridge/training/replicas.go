@@ -33,7 +33,8 @@ func (c candidates) withDefaultReplicas(rec *job.Record, m Machines, q *Descript
 	if m.Servers == 0 || q.names("replicas") || slices.ContainsFunc(c, isOlder) {
 		return rec
 	}
-	p := c.compile(rec)
+	// A job keeps its replicas for life, so the absent machines count too.
+	p := slices.Concat(c, make(candidates, max(0, min(m.Absent, m.Servers-len(c))))).compile(rec)
 	if p == nil {
 		return rec
 	}

@@ -14,15 +14,15 @@ import (
 // leasePatience is how long a new job waits for the servers of a list. On busy machines their leases can lapse briefly.
 const leasePatience = 15 * time.Second
 
-// awaitServers waits until all servers of the list are alive, since a new job uses only the servers that it finds. It
-// warns if some stay away. Other errors are left to the submission.
+// awaitServers waits until the servers of the list are alive, since a new job uses only the servers that it finds. It
+// does not wait for those of [Place.Absent], and warns if others stay away. Other errors are left to the submission.
 func (m Machines) awaitServers(ctx context.Context, auth authority.Authority, spec *job.Spec, warn func(string)) {
 	if m.Servers < 2 || spec.Servers > 0 {
 		return
 	}
 	deadline := time.Now().Add(leasePatience)
 	for pause := 200 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
-		if _, err := admin.EligibleServers(ctx, auth, spec, m.Servers, 0); !errors.Is(err, admin.ErrTooFewNodes) {
+		if _, err := admin.EligibleServers(ctx, auth, spec, m.Servers-m.Absent, 0); !errors.Is(err, admin.ErrTooFewNodes) {
 			return
 		}
 		if _, err := admin.Job(ctx, auth, spec.Name); err == nil { // Another script has found them all.

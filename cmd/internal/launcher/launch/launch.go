@@ -50,6 +50,7 @@ type Cmd struct {
 	Script       []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
 
 	UntilFinished bool `help:"With a list of machines: wait for lost machines or their replacements, resume or restore the job, and keep trying a script that fails only here."`
+	MinMachines   int  `help:"With a list of machines: start or restore the job without the others once this many are present. The others join later, and the result is the same (default: all)." placeholder:"K"`
 
 	// Notice is nil without the flag.
 	Notice *time.Duration `help:"The time from SIGTERM to the loss of this machine. A script may use it for its last save, and a machine of a list finishes its step if that leaves enough for the move (default: 25s)." placeholder:"DURATION"`
@@ -104,6 +105,8 @@ func (c *Cmd) complete() error {
 			strings.Join(c.GPUs, ","), c.Nproc)
 	case c.UntilFinished && c.list == nil:
 		return errors.New("--until-finished waits for the other machines of a list, and this command has no list")
+	case c.MinMachines != 0 && c.list == nil:
+		return errors.New("--min-machines starts with a part of a list of machines, and this command has no list")
 	case c.notice() < 0:
 		return fmt.Errorf("--notice %v: want a time such as 2m, or 0s to begin the move at once", c.notice())
 	case c.Ranks < 0:

@@ -56,12 +56,26 @@ func (l *launcher) runListed(ctx context.Context, command []string) error {
 		l.out.say("warning: a scheduler repeats --fresh, which deletes the job whenever all launchers start again, " +
 			"as after a quick rolling restart: leave it out of a command with --until-finished")
 	}
+	for {
+		err := l.runMember(ctx, command)
+		if !errors.As(err, new(*machines.GaveWayError)) {
+			return err
+		}
+		if ctx.Err() != nil {
+			return cli.ErrStopped
+		}
+		l.cmd.Fresh, l.cmd.From = false, ""
+	}
+}
+
+// runMember takes this machine's place, and takes part in one launch after another.
+func (l *launcher) runMember(ctx context.Context, command []string) error {
 	member, err := l.enlist(ctx)
 	if err != nil {
 		return err
 	}
 	defer member.peers.Close()
-	defer member.locks.Release() // The process exits next, so an error does not matter.
+	defer member.locks.Release() // The end of the process frees them too.
 	m := member.newListed(l.system, *l.cmd, l.out)
 	member.quarantine = recovery.NewQuarantine(m.machine())
 	if err := m.connectToPeers(ctx); err != nil {
@@ -73,7 +87,9 @@ func (l *launcher) runListed(ctx context.Context, command []string) error {
 	defer member.stopReports()
 	for {
 		err := m.run(ctx, command)
-		switch {
+		switch gaveWay := new(machines.GaveWayError); {
+		case errors.As(err, &gaveWay):
+			return m.giveWay(gaveWay)
 		case errors.Is(err, machines.ErrTooLate), errors.Is(err, machines.ErrOthersEnded):
 			l.out.say("%v", err)
 			m.sayUnfinished()
@@ -107,7 +123,7 @@ func (l *launcher) enlist(ctx context.Context) (_ *membership, err error) {
 	}
 	cfg := machines.Config{Machine: m.Machine, Release: cli.Release(), Job: c.Job, Notes: notes,
 		Wait: c.Wait, Limit: c.cutOffLimit(), UntilFinished: c.UntilFinished}
-	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), Fresh: c.Fresh, Locked: true,
+	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), MinMachines: c.MinMachines, Fresh: c.Fresh, Locked: true,
 		From: c.From != "", HasBackup: c.From == "-" || rundir.Exists(c.From)}
 	m.peers, err = machines.Listen(l.system, cfg, state, l.out.say)
 	return m, err
@@ -205,6 +221,7 @@ func (m *listed) takePart(ctx context.Context, command []string) (err error) {
 		defer func() { m.hideCluster(err) }()
 	}
 	m.cmd.place.ThirdCopy = m.plan.Size > roster.Copies && !m.folder.IsShared(m.peers.View())
+	m.cmd.place.Absent = len(m.peers.View().LeftOut())
 	return m.train(ctx, command)
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"tributary/cluster/admin"
@@ -14,6 +15,7 @@ import (
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
+	"tributary/internal/shell"
 )
 
 // connectToPeers begins the exchange with the other launchers. It writes nothing but the keys.
@@ -112,6 +114,10 @@ func (m *listed) awaitKeys(ctx context.Context) (*keys.Broker, error) {
 	}
 	for line := (machines.WaitingLine{Say: m.out.say}); err != nil; own, err = m.readKeys() {
 		text := fmt.Sprintf("the keys: copy the folder %s from %s to this machine, unless they share it", m.keysFolder(), m.List[holder])
+		if m.cmd.MinMachines > 0 && holder == 0 {
+			text += fmt.Sprintf("; to start without %s, create the keys with: tributary keys %s --address %s", m.List[0],
+				shell.Quote(m.keysFolder()), strings.Join(m.BrokerAddresses(m.peers.Status(), machines.BrokerPort), ","))
+		}
 		if rundir.Exists(m.keysFolder()) {
 			text += fmt.Sprintf(" (%v)", err)
 		}
@@ -136,7 +142,8 @@ func (m *listed) adopt(s machines.Status) {
 	if plan.Size == 2 {
 		m.out.say("with two machines only %s has a broker, so it must stay; of three or more, any one may fail", s.Hosts[0])
 	}
-	if c.Nproc > 0 && c.localRanks() != plan.Ranks {
+	m.sayPart(s)
+	if c.Nproc > 0 && c.localRanks() != plan.Ranks && !m.wasLeftOut() {
 		m.out.say("warning: -n times --bundle is %d here and %d on %s, but all machines get equally many ranks",
 			c.localRanks(), plan.Ranks, s.Hosts[plan.Leader])
 	}

@@ -103,22 +103,31 @@ func (m *listed) connectToStore(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if m.plan.Without != nil {
+		defer m.standIn(ctx)()
+	}
 	return m.system.connect(ctx, m.cluster, m.log)
 }
 
-func (m *listed) startOwnBroker() (err error) {
-	brokers := m.plan.BrokerCount()
-	if m.Place >= brokers {
+// brokerOptions returns the options with which this machine runs the broker of a place.
+func (m *listed) brokerOptions(place int) (o broker.Options, err error) {
+	o = broker.Options{Host: m.Listen, Port: m.Port, Name: machines.BrokerName(place), StoreDir: m.folder.Broker(), Logger: m.log}
+	if brokers := m.plan.BrokerCount(); brokers > 1 {
+		o.Cluster = broker.Cluster{Name: runstore.ClusterName(m.plan.Store, brokers), Size: brokers, Port: m.Port + machines.RoutePort,
+			Routes: m.BrokerAddresses(m.peers.Status(), machines.RoutePort), FixedNames: true}
+	}
+	o.Keys, err = m.readKeys()
+	return o, err
+}
+
+func (m *listed) startOwnBroker() error {
+	if m.Place >= m.plan.BrokerCount() {
 		return nil
 	}
 	m.peers.ReleasePorts(machines.BrokerPort, machines.RoutePort)
 	defer m.sayIfSlow("this machine's broker to start").Stop()
-	o := broker.Options{Host: m.Listen, Port: m.Port, Name: machines.BrokerName(m.Place), StoreDir: m.folder.Broker(), Logger: m.log}
-	if brokers > 1 {
-		o.Cluster = broker.Cluster{Name: runstore.ClusterName(m.plan.Store, brokers), Size: brokers, Port: m.Port + machines.RoutePort,
-			Routes: m.BrokerAddresses(m.peers.Status(), machines.RoutePort), FixedNames: true}
-	}
-	if o.Keys, err = m.readKeys(); err != nil {
+	o, err := m.brokerOptions(m.Place)
+	if err != nil {
 		return err
 	}
 	if m.cluster.broker, err = m.system.startBroker(o); err == nil {

@@ -36,7 +36,10 @@ func (c *Cmd) parseList() (err error) {
 	if c.list, err = machines.ParseList(c.Machines); err != nil {
 		return fmt.Errorf("--machines: %w", err)
 	}
-	switch {
+	switch least := min(machines.LeastMachines(len(c.list)), len(c.list)); {
+	case c.MinMachines != 0 && (c.MinMachines < least || c.MinMachines > len(c.list)):
+		return fmt.Errorf("--min-machines %d: want %d to %d for this list, because a start needs two machines and a majority of the brokers",
+			c.MinMachines, least, len(c.list))
 	case c.joins():
 		return errors.New("a list of machines starts a cluster, and --nats, --join or --creds (or their TRIBUTARY_ variables) " +
 			"name one that exists: leave them out, or give --machines only the number")

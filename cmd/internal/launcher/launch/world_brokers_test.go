@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -30,6 +31,7 @@ import (
 type memoryCluster struct {
 	size    int32
 	up      atomic.Int32
+	exists  atomic.Bool // All brokers have been up together, which NATS needs to create the store.
 	store   authority.Authority
 	network *comm.Memory
 	nodes   sync.Map // a *cluster.Node for the name of each live server
@@ -57,6 +59,10 @@ func (memoryBroker) ClientsNamed(string) int { return 0 }
 func (b memoryBroker) Close() error          { return b.close() }
 
 func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
+	if o.StoreDir == "" { // a stand-in
+		c, err := b.w.clusterNamed(o.Cluster.Name, o.Cluster.Size)
+		return b.addBroker(c), err
+	}
 	path := filepath.Join(o.StoreDir, "store")
 	stored, _ := os.ReadFile(path)
 	name := cmp.Or(string(stored), o.Cluster.Name, time.Now().String())
@@ -66,13 +72,20 @@ func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 		return nil, err
 	}
 	c, err := b.w.clusterNamed(name, max(1, o.Cluster.Size))
+	return b.addBroker(c, clients, routes), err
+}
+
+func (b *boot) addBroker(c *memoryCluster, ports ...io.Closer) ownBroker {
 	c.up.Add(1)
-	end := sync.OnceValue(func() error {
+	end := sync.OnceValue(func() (err error) {
 		c.up.Add(-1)
-		return errors.Join(clients.Close(), routes.Close())
+		for _, port := range ports {
+			err = errors.Join(err, port.Close())
+		}
+		return err
 	})
 	context.AfterFunc(b.alive, func() { end() })
-	return memoryBroker{end, &b.lags}, err
+	return memoryBroker{end, &b.lags}
 }
 
 // clusterNamed returns a cluster, which it creates if necessary. Revisions begin at the time, as with real brokers.
@@ -100,7 +113,8 @@ func (w *world) workingCluster() *memoryCluster {
 
 func (b *boot) connect(ctx context.Context, r *runCluster, _ *slog.Logger) error {
 	for admin.Sleep(ctx, wake.Grid) {
-		if c := b.w.workingCluster(); c != nil {
+		if c := b.w.workingCluster(); c != nil && (c.exists.Load() || c.up.Load() >= c.size) {
+			c.exists.Store(true)
 			b.cluster.Store(c)
 			r.auth, r.servers = b.link(), b.link()
 			return nil

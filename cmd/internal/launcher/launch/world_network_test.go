@@ -57,7 +57,7 @@ func (l *listener) Close() error {
 	return nil
 }
 
-func (l *listener) Addr() net.Addr { return nil }
+func (l *listener) Addr() net.Addr { return &net.TCPAddr{} }
 
 func (b *boot) Dial(_ context.Context, address string) (net.Conn, error) {
 	b.w.mu.Lock()

@@ -72,6 +72,7 @@ type agreement struct {
 	undecided   time.Duration // when the launcher last had no reason to exit
 	failure     error         // why the meeting fails, once the others have had the time to see it too
 	hadMajority time.Duration
+	sawFinish   bool // The last launch that it has seen has finished the jobs.
 
 	obstacle     error         // see [View.obstacle]
 	unobstructed time.Duration // when that last changed, or was nil
@@ -100,6 +101,8 @@ func (a *agreement) tick(now time.Duration) []action {
 // decide brings the status up to date.
 func (a *agreement) decide(now time.Duration) {
 	a.expire(now)
+	a.noteRun()
+	a.refresh()
 	if a.own.Phase != a.phase {
 		a.phase = a.own.Phase
 		a.entered, a.arrival, a.undecided = now, now, now
@@ -119,6 +122,11 @@ func (a *agreement) decide(now time.Duration) {
 }
 
 func (a *agreement) duty() (Duty, error) {
+	if a.own.GivesWayTo.Host != "" {
+		if duty, why := a.whileGivingWay(); duty != "" {
+			return duty, why
+		}
+	}
 	switch place := a.cfg.Place; {
 	case a.holders.replaced(place, a.own):
 		return Exit, fmt.Errorf("%s %w as machine %d while it did not answer; the job continues without it",
@@ -137,7 +145,8 @@ func (a *agreement) meetAgain(holds Holding) {
 	a.update(func(s *State) {
 		*s = State{Started: s.Started, Changes: s.Changes, Phase: Meeting, Host: s.Host, Term: s.Term, Store: s.Store,
 			StoppedTerm: stopped, Processes: s.Processes, Ranks: s.Ranks, Reached: s.Reached, Holds: holds,
-			Recovers: s.Recovers, Recovered: s.Stuck, Waited: s.waited(), Exclusion: s.Exclusion}
+			Recovers: s.Recovers, Recovered: s.Stuck, Waited: s.waited(), Exclusion: s.Exclusion,
+			MinMachines: s.MinMachines, KnownRun: s.KnownRun, GivesWayTo: s.GivesWayTo}
 	})
 	a.status.Duty = Wait
 }

@@ -1,7 +1,9 @@
 package machines
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -27,6 +29,10 @@ type exchange struct {
 	callers  map[int]string // by the place of the relay; see [exchange.noteCaller]
 	relay    relay
 	disputes disputes
+
+	heard     side // See [exchange.hear].
+	heardAt   time.Duration
+	gaveWayAt time.Duration
 
 	heardOfRun time.Duration // when a launcher that has started was last seen
 	lookUpAt   time.Duration
@@ -106,11 +112,24 @@ func (x *exchange) receive(l *link, m message, now time.Duration) {
 	case l.closed:
 	case m.Hello != nil:
 		x.greet(l, *m.Hello)
+	case !x.admitsAll(m):
+		x.disconnect(l, errOtherSide, now)
 	case l.purpose == inbound && m.Report != nil:
 		x.relay.report(l, *m.Report)
 	case l.purpose == toRelay && m.Vote != "":
 		x.noteAnswer(&x.contacts[l.place], m)
 	}
+}
+
+var errOtherSide = errors.New("it has another run, or another store of this one")
+
+func (x *exchange) admitsAll(m message) bool {
+	for _, place := range slices.Sorted(maps.Keys(m.States)) {
+		if !x.admits(m.States[place]) {
+			return false
+		}
+	}
+	return m.Report == nil || x.admits(*m.Report)
 }
 
 func (x *exchange) noteAnswer(c *contact, m message) {
@@ -161,6 +180,7 @@ func (x *exchange) sendHello(l *link) {
 	h := x.hello()
 	h.LooksUp = l.purpose == toLookUp || l.purpose == toFormer
 	h.ToFormer = l.purpose == toFormer
+	l.side = h.Side
 	x.send(l, message{Hello: &h})
 }
 
@@ -173,6 +193,14 @@ func (x *exchange) greet(l *link, other hello) {
 		return
 	}
 	err := own.difference(other)
+	// Both ends judge the same two greetings. This launcher may also have found its side since it sent its own.
+	if err == nil && (x.meetsRival(l.side, other) || own.Side.isRivalOf(other.Side)) {
+		x.disconnect(l, fmt.Errorf("%s does not fit: %w", other.Name, errOtherSide), x.now)
+		return
+	}
+	if err == nil {
+		x.hear(other.Side)
+	}
 	if err == nil && len(other.Holders) == len(x.holders) {
 		x.learnAll(other.Holders)
 	}
@@ -213,6 +241,7 @@ func (x *exchange) expire(now time.Duration) {
 		x.stale = true
 		x.refresh()
 	}
+	x.forgetSide()
 	x.disputes.settle(now)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
 	"tributary/internal/runstore"
@@ -35,6 +36,8 @@ type Note struct {
 	End  End      `json:"end,omitempty"`
 	Led  []string `json:"led,omitempty"` // the machines that have led
 
+	Jobless bool `json:"jobless,omitempty"` // The run has no job yet, so any other run may take over the folder.
+
 	Term        int64 `json:"term,omitempty"`         // See [State.Term].
 	StoppedTerm int64 `json:"stopped_term,omitempty"` // See [State.StoppedTerm].
 	// LatestTerm is [Status.LatestTerm]. Later terms exceed it, even if its machine is cut off and has a fast clock.
@@ -49,7 +52,7 @@ type Note struct {
 // Note returns what the launcher of machine m remembers, without the machines that have led.
 func (s Status) Note(m Machine) Note {
 	own := s.View[m.Place]
-	return Note{Plan: own.Plan, End: own.End, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
+	return Note{Plan: own.Plan, End: own.End, Jobless: own.runWithJob() == 0, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
 		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders}
 }
 
@@ -120,6 +123,7 @@ func (f Folder) Notes() (map[int]Note, error) {
 		if note.Plan.Brokers == 0 { // Release 0.8.0 rewrites the note before it refuses a store of five brokers.
 			note.Plan.Brokers = runstore.Replicas(broker.StoreCluster(f.state(BrokerName(number - 1))))
 		}
+		note.Jobless = note.Jobless && Folder{f.Dir, number - 1}.Jobs() == nil
 		notes[number-1] = note
 	}
 	if _, noted := notes[0]; !noted {
@@ -130,16 +134,26 @@ func (f Folder) Notes() (map[int]Note, error) {
 	return notes, nil
 }
 
-// Holding describes the folder, which has the given notes, to the other machines.
-func (f Folder) Holding(notes map[int]Note) (h Holding) {
+// latestHolding returns the part of [Folder.Holding] that describes the runs in the notes.
+func latestHolding(notes map[int]Note) (h Holding) {
+	hasJob := map[int64]bool{}
 	for _, note := range notes {
-		if note.Plan.compare(h.Plan) > 0 {
-			h.Plan = note.Plan
+		hasJob[note.Plan.Run] = hasJob[note.Plan.Run] || !note.Jobless
+	}
+	for _, note := range notes {
+		if other := (Holding{Plan: note.Plan, Jobless: !hasJob[note.Plan.Run]}); other.compare(h) > 0 {
+			h.Plan, h.Jobless = other.Plan, other.Jobless
 		}
 		if !slices.Contains(h.Runs, note.Plan.Run) {
 			h.Runs = append(h.Runs, note.Plan.Run)
 		}
 	}
+	return h
+}
+
+// Holding describes the folder, which has the given notes, to the other machines.
+func (f Folder) Holding(notes map[int]Note) Holding {
+	h := latestHolding(notes)
 	h.Requests = (&localrun.Run{Dir: f.Dir}).Requests()
 	_, h.Own = notes[f.Place]
 	h.StoppedTerm = notes[f.Place].StoppedTerm
@@ -149,10 +163,12 @@ func (f Folder) Holding(notes map[int]Note) (h Holding) {
 }
 
 // IsShared reports whether the folder has all places of the run, and all machines that stay have written to it.
+// Machines without which the store was made may never have come.
 func (f Folder) IsShared(v View) bool {
 	notes, _ := f.Notes() // A folder that cannot be read counts as local.
+	without := latestHolding(notes).Plan.Without
 	for place, s := range v {
-		if note, has := notes[place]; !has || s.Stays() && note.Term != s.Term {
+		if note, has := notes[place]; !has && !slices.Contains(without, place) || s.Stays() && note.Term != s.Term {
 			return false
 		}
 	}
@@ -185,12 +201,12 @@ func (f Folder) Prepare(note Note, say func(string, ...any)) error {
 	}
 	plan := note.Plan
 	for _, old := range notes {
-		if !plan.covers(old.Plan.Run) {
+		if !plan.covers(old.Plan.Run) && !old.Jobless {
 			return fmt.Errorf("%s has another run than the one that the other machines train: move it away", f.state(""))
 		}
 	}
 	if own, has := notes[f.Place]; has && own.Plan.Store != plan.Store {
-		if err := f.clear(own.Plan, plan); err != nil {
+		if err := f.clear(own, plan); err != nil {
 			return err
 		}
 	}
@@ -200,7 +216,7 @@ func (f Folder) Prepare(note Note, say func(string, ...any)) error {
 	for place, old := range notes {
 		vacant := place >= plan.Size || slices.Contains(plan.Vacant, place)
 		if place != f.Place && vacant && old.Plan.Store != plan.Store {
-			if err := f.takeOver(Folder{f.Dir, place}, old.Plan, plan, say); err != nil {
+			if err := f.takeOver(Folder{f.Dir, place}, old, plan, say); err != nil {
 				return err
 			}
 		}
@@ -209,22 +225,41 @@ func (f Folder) Prepare(note Note, say func(string, ...any)) error {
 }
 
 // clear deletes the place's store, which belongs to an old plan. It deletes its checkpoints too if the run starts over.
-func (f Folder) clear(old, plan Plan) error {
-	if err := f.Write(Note{Plan: old}); err != nil { // A run without a list is known only by its store so far.
+func (f Folder) clear(old Note, plan Plan) error {
+	if err := f.Write(Note{Plan: old.Plan, Jobless: old.Jobless}); err != nil { // A run without a list is known only by its store so far.
 		return err
 	}
 	err := os.RemoveAll(f.Broker())
 	if f.Place == 0 {
 		err = errors.Join(err, os.RemoveAll(f.state(soleBroker)))
 	}
-	if old.Run != plan.Run {
+	if old.Plan.Run != plan.Run {
 		err = errors.Join(err, os.RemoveAll(f.Server()))
 	}
 	return err
 }
 
+// SetAside makes room for the store to which the machine's side has given way. If its place has a later store of that
+// run, SetAside moves the place's files into a new folder, whose path it returns. It returns "" otherwise.
+func (f Folder) SetAside(to Rival) (aside string, err error) {
+	notes, err := f.Notes()
+	if own := notes[f.Place].Plan; err != nil || own.Run != to.Side.Run || own.Store <= to.Side.Store {
+		return "", err
+	}
+	if aside, err = os.MkdirTemp(f.Dir, "replaced-"); err != nil {
+		return "", err
+	}
+	// The note comes last, so that the next launcher completes the move after a crash.
+	for _, path := range []string{filepath.Join(f.Dir, export.LocalBackupDir), f.Server(), f.Broker(), f.notePath()} {
+		if err := os.Rename(path, filepath.Join(aside, filepath.Base(path))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	return aside, nil
+}
+
 // takeOver moves the checkpoints of a place that no machine has into this machine's folder.
-func (f Folder) takeOver(vacant Folder, old, plan Plan, say func(string, ...any)) error {
+func (f Folder) takeOver(vacant Folder, old Note, plan Plan, say func(string, ...any)) error {
 	unlock, err := checkpoint.Lock(vacant.Server())
 	if err != nil {
 		return fmt.Errorf("a machine of the earlier list still runs: %w", err)

@@ -102,24 +102,6 @@ func (f *formerHolders) toNote(current holders) (hosts List) {
 	return hosts
 }
 
-// side describes the store to which a launcher belongs. It is zero if the launcher has no run, or wants to start over.
-type side struct {
-	Run, Store int64
-	Trains     bool `json:",omitzero"` // Scripts run, and have the store's majority and all parts of the checkpoint.
-}
-
-func (x *exchange) side() side {
-	switch own := x.own; {
-	case own.hasPlan():
-		stands := !x.view.HasMajority() || x.view.Any(func(s State) bool { return s.LacksParts || s.Ends() })
-		return side{Run: own.Plan.Run, Store: own.Plan.Store, Trains: !stands && x.view.Any(State.Trains)}
-	case own.Fresh:
-		return side{}
-	default:
-		return side{Run: own.Holds.Plan.Run, Store: own.Holds.Plan.Store}
-	}
-}
-
 // greetFormer greets the next former holder, if one is due.
 func (x *exchange) greetFormer() {
 	if host := x.former.takeDue(x.now); host != "" && !slices.Contains(x.hosts, host) {
@@ -134,6 +116,7 @@ func (x *exchange) compareSides(own, other hello) {
 		return
 	}
 	switch {
+	case x.meetsRival(own.Side, other):
 	case other.Side.Store > own.Side.Store && other.Side.Trains && !own.Ends:
 		x.learnAll(other.Holders)
 	case other.Side.Store < own.Side.Store && own.Side.Trains: // That side's new machines know no address of this side.

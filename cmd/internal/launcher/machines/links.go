@@ -49,6 +49,7 @@ type link struct {
 	place   int    // of the other launcher
 	greeted bool
 	closed  bool
+	side    side // in this launcher's greeting
 
 	opened, heard, sent time.Duration
 }

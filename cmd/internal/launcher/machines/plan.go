@@ -26,6 +26,10 @@ type Plan struct {
 	// Vacant lists the places whose machines lacked their folder when the store was emptied. Any machine that has the
 	// old folder of such a place takes it over.
 	Vacant []int `json:"vacant,omitempty"`
+	// Without lists the places whose machines were absent when the store was made with --min-machines.
+	Without []int `json:"without,omitempty"`
+	// BeganWithPart says that the run's first store was made that way, so the absent machines may have had another run.
+	BeganWithPart bool `json:"began_with_part,omitempty"`
 }
 
 // TrainersStandBy reports whether the machines that only serve are enough to take all shards.
@@ -35,6 +39,7 @@ func (p Plan) TrainersStandBy() bool { return p.Size >= 2*p.Trainers }
 type Holding struct {
 	Plan        Plan    `json:",omitzero"` // the latest plan of any place in the folder
 	Runs        []int64 `json:",omitzero"` // the runs of all places in the folder
+	Jobless     bool    `json:",omitzero"` // The run of Plan had no job when the folder was last used.
 	Own         bool    `json:",omitzero"` // The folder has this machine's place.
 	Store       bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
 	Term        int64   `json:",omitzero"` // the last term of this machine's place in the folder
@@ -61,9 +66,7 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	replicas := brokers.Where(func(s State) bool { return s.Holds.Store && s.Holds.Plan.Store == plan.Store })
-	resumes := !v[m.Place].Fresh && plan.Size == len(v) && len(replicas) >= v.Majority()
-	lacksBackup := v.Any(func(s State) bool { return s.From }) && !v.Any(func(s State) bool { return s.HasBackup })
+	resumes, lacksBackup := m.mayResume(v), v.lacksBackup()
 	trainers := v.Where(func(s State) bool { return s.Processes > 0 })
 	lacksTrainer := trainers == nil && v.Any(State.waitsToResume)
 	if v.Any(func(s State) bool { return s.Reached < len(brokers) }) {
@@ -84,6 +87,41 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 	}
 	plan.Trainers, plan.Leader, plan.Ranks = len(trainers), trainers[0], v[trainers[0]].Ranks
 	return &plan, nil
+}
+
+// mayResume reports whether the present machines have a majority of the stored run's replicas. Without a job, that store
+// would wait for all machines, so --min-machines begins a new run instead.
+func (m Machine) mayResume(v View) bool {
+	plan, own := v[v.latestFolder()].Holds.Plan, v[m.Place]
+	replicas := v[:v.Brokers()].Where(func(s State) bool { return s.Holds.Store && s.Holds.Plan.Store == plan.Store })
+	beginsWithPart := v.In(Absent) != nil && own.MinMachines > 0 && !v.knowsRun()
+	return !own.Fresh && plan.Size == len(v) && len(replicas) >= v.Majority() && !beginsWithPart
+}
+
+// lacksBackup reports whether a launcher has --from, and no present machine has that file.
+func (v View) lacksBackup() bool {
+	return v.Any(func(s State) bool { return s.From }) && !v.Any(func(s State) bool { return s.HasBackup })
+}
+
+// latestFolder returns the place of the machine whose folder has the latest plan.
+func (v View) latestFolder() (latest int) {
+	for place, s := range v {
+		if s.Holds.compare(v[latest].Holds) > 0 {
+			latest = place
+		}
+	}
+	return latest
+}
+
+// compare orders folders by their plans. Of two runs, the one that has a job is greater.
+func (h Holding) compare(other Holding) int {
+	switch {
+	case h.Plan.Run == other.Plan.Run || h.Plan.Run == 0 || other.Plan.Run == 0 || h.Jobless == other.Jobless:
+		return h.Plan.compare(other.Plan)
+	case slices.Contains(h.Plan.Deletes, other.Plan.Run), other.Jobless && !slices.Contains(other.Plan.Deletes, h.Plan.Run):
+		return 1
+	}
+	return -1
 }
 
 // join returns the plan with which others have started, unless their store is lost. The scripts of this machine might
@@ -108,14 +146,9 @@ func (m Machine) storedPlan(v View) (Plan, error) {
 		return Plan{}, fmt.Errorf("--fresh was given on %s but not on %s, so nothing is deleted: give it on all machines or on none",
 			m.List.Names(fresh), m.List.Names(keep))
 	}
-	latest := 0
-	for place, s := range v {
-		if s.Holds.Plan.compare(v[latest].Holds.Plan) > 0 {
-			latest = place
-		}
-	}
+	latest := v.latestFolder()
 	plan := v[latest].Holds.Plan
-	foreign := v.Where(func(s State) bool { return !plan.covers(s.Holds.Plan.Run) })
+	foreign := v.Where(func(s State) bool { return !plan.covers(s.Holds.Plan.Run) && !s.Holds.Jobless })
 	if len(foreign) > 0 && len(fresh) == 0 {
 		return Plan{}, fmt.Errorf("the folder on %s has another run than the one on %s: move one of them away, or start over with --fresh",
 			m.List.Names(foreign), m.List[latest])
@@ -137,15 +170,17 @@ func storeAfter(latest, clock int64) int64 {
 	return latest + 1 + clock%int64(time.Second)
 }
 
-// withNewStore returns the plan that follows p if all machines are present and their brokers start with empty folders.
+// withNewStore returns the plan that follows p if the brokers start with empty folders.
 func (p Plan) withNewStore(v View) Plan {
-	next := Plan{Run: p.Run, Store: storeAfter(p.Store, v[0].Started), Size: len(v), Brokers: v.Brokers(), Deletes: p.Deletes}
+	first := v[v.First(State.isPresent)]
+	next := Plan{Run: p.Run, Store: storeAfter(p.Store, first.Started), Size: len(v), Brokers: v.Brokers(), Deletes: p.Deletes,
+		BeganWithPart: p.BeganWithPart && !first.Fresh}
 	if p.Run == 0 {
 		next.Run = next.Store
 		return next
 	}
-	next.Vacant = v.Where(func(s State) bool { return !s.Holds.Own })
-	if v[0].Fresh {
+	next.Vacant = v.Where(func(s State) bool { return s.isPresent() && !s.Holds.Own })
+	if first.Fresh {
 		next.Run = next.Store
 		next.Deletes = nil
 		for _, s := range v {

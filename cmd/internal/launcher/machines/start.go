@@ -62,14 +62,11 @@ func (a *agreement) plan() (*Plan, error) {
 	if a.own.Locked {
 		return nil, nil
 	}
-	v := a.view
-	if v.Any(State.waitsToResume) { // The launch goes on, and its flags have had their effect.
-		v = slices.Clone(v)
-		for place := range v {
-			v[place].Fresh, v[place].From = false, false
-		}
-	}
+	v := a.view.withoutSpentFlags()
 	plan, err := a.cfg.At(a.hosts).Decide(v, a.now-a.arrival < patience)
+	if plan == nil && err == nil && a.own.MinMachines > 0 {
+		plan = a.planWithPart(v)
+	}
 	if plan == nil || v.Any(State.hasPlan) && !a.admitted() {
 		return nil, err
 	}
@@ -81,6 +78,17 @@ func (a *agreement) plan() (*Plan, error) {
 		return nil, nil
 	}
 	return plan, nil
+}
+
+// withoutSpentFlags returns the view without --fresh and --from if the launch goes on, so that they have had their effect.
+func (v View) withoutSpentFlags() View {
+	if v.Any(State.waitsToResume) {
+		v = slices.Clone(v)
+		for place := range v {
+			v[place].Fresh, v[place].From = false, false
+		}
+	}
+	return v
 }
 
 // admitted reports whether a majority of the brokers' launchers grants this launcher its place in a running job.
@@ -131,6 +139,10 @@ func (a *agreement) adopt(plan Plan) {
 		s.Plan = plan
 		s.Store = plan.Store
 		s.Founders = founders
+		s.KnownRun = 0
+		if v.withoutSpentFlags().Any(func(s State) bool { return s.runWithJob() == plan.Run }) {
+			s.KnownRun = plan.Run
+		}
 		s.StoppedTerm = v.stoppedTerm(plan.Store)
 		s.Term = max(s.Started+int64(a.now), a.holders.latestTerm()+1, s.StoppedTerm+1, s.Holds.Term+1,
 			a.cfg.Notes[a.cfg.Place].LatestTerm+1)
@@ -151,7 +163,7 @@ func (a *agreement) keepWaiting() (Duty, error) {
 	if err := a.whyGiveUp(); err != nil {
 		return Exit, err
 	}
-	if a.startsAnew() && a.mayHaveEnded() {
+	if a.startsAnew() && a.mayHaveEnded() && a.own.MinMachines == 0 {
 		a.status.Awaited += "; if the job has already ended there, this machine has come too late: end it with Ctrl-C"
 	}
 	return Wait, nil
@@ -178,9 +190,9 @@ func (a *agreement) awaited() string {
 		cut := v.Where(func(s State) bool { return s.Reached < len(a.contacts) })
 		return fmt.Sprintf("%s to reach all brokers; %s", cmp.Or(names(cut), a.hosts[0]), a.portsAdvice())
 	case why != nil:
-		return fmt.Sprintf("%s: start the same command there (%v)", names(missing), why)
+		return fmt.Sprintf("%s: start the same command there (%v)%s", names(missing), why, a.aboutPart(v.withoutSpentFlags()))
 	}
-	return names(missing) + ": start the same command there"
+	return names(missing) + ": start the same command there" + a.aboutPart(v.withoutSpentFlags())
 }
 
 func (a *agreement) portsAdvice() string {
@@ -213,10 +225,15 @@ func (a *agreement) whyGiveUp() error {
 	if why := a.unreached(); errors.Is(why, errClosedPort) {
 		return fmt.Errorf("%w: %s", why, a.portsAdvice())
 	}
-	if a.startsAnew() || !a.mayHaveEnded() {
+	advice := fmt.Sprintf("start the same command on all machines within %v (--wait)", a.longWait())
+	switch {
+	case !a.mayHaveEnded():
+		return nil
+	case a.hasMissedEnd():
+		return fmt.Errorf("%w; to run the script again, %s", ErrTooLate, advice)
+	case a.startsAnew(), a.own.MinMachines > 0 && !a.view.knowsRun():
 		return nil
 	}
-	advice := fmt.Sprintf("start the same command on all machines within %v (--wait)", a.longWait())
 	own := a.cfg.Notes[a.cfg.Place]
 	for _, note := range a.cfg.Notes {
 		resumedSince := a.cfg.UntilFinished && note.Term > own.Term

@@ -51,6 +51,10 @@ type State struct {
 	Reached   int  // the number of brokers' machines whose ports are open to it, and that grant it its place
 	Holds     Holding
 
+	MinMachines int   `json:",omitzero"` // --min-machines
+	KnownRun    int64 `json:",omitzero"` // the run that it has met, if that has a job
+	GivesWayTo  Rival `json:",omitzero"` // See [side.givesWayTo].
+
 	Plan       Plan          `json:",omitzero"`      // set after the phase Meeting
 	Founders   []int64       `json:",omitzero"`      // if it has made the plan: Started of the brokers' launchers at that time
 	Listens    bool          `json:",omitzero"`      // Its broker accepts connections.
@@ -122,6 +126,14 @@ func (s State) hasStarted() bool { return s.Term > 0 }
 
 func (s State) hasPlan() bool { return s.Plan.Size > 0 }
 
+// latestPlan returns the launcher's plan, or else the one in its folder.
+func (s State) latestPlan() Plan {
+	if s.hasPlan() {
+		return s.Plan
+	}
+	return s.Holds.Plan
+}
+
 func (s State) waitsToResume() bool { return s.hasStarted() && s.Phase == Meeting }
 
 func (s State) holder() holder { return holder{Host: s.Host, Term: s.Term, Store: s.Store} }
@@ -189,11 +201,15 @@ func (v View) Any(meets func(State) bool) bool { return v.First(meets) >= 0 }
 
 // Opener returns the place of the launcher that restores and resumes the jobs, or the machines that must first get
 // ready. An empty store needs all of them, since any one may have the checkpoints of a job that would else start over.
+// It does not need those without which it was made.
 func (v View) Opener(emptyStore bool) (place int, awaited []int) {
 	if place = v.First(func(s State) bool { return s.Stays() && s.Opens }); place >= 0 {
 		return place, nil
 	}
 	awaited = v.Where(func(s State) bool { return s.Phase == Starting || !s.Stays() && (emptyStore || s.HasBackup) })
+	if awaited = slices.DeleteFunc(awaited, v.IsLeftOut); len(awaited) == 0 {
+		awaited = nil
+	}
 	backups := v.Where(func(s State) bool { return s.Stays() && s.HasBackup })
 	if backups == nil {
 		return v.First(State.Stays), awaited

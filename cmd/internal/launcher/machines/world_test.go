@@ -19,6 +19,7 @@ type world struct {
 	now     time.Duration
 	list    List // with the latest machine that was started for each place
 	shared  bool
+	least   int    // --min-machines
 	brokers int    // that the run must have
 	config  Config // the flags
 
@@ -126,11 +127,13 @@ func (w *world) folder(m Machine) string {
 
 func (w *world) holding(m Machine) (h Holding) {
 	own, has := w.notes[w.folder(m)]
+	notes := map[int]Note{}
 	for path, note := range w.notes {
-		if (w.shared || strings.HasPrefix(path, m.Name()+"/")) && note.Plan.Store > h.Plan.Store {
-			h.Plan = note.Plan
+		if w.shared || strings.HasPrefix(path, m.Name()+"/") {
+			notes[len(notes)] = note
 		}
 	}
+	h = latestHolding(notes)
 	h.Own, h.Store, h.Term = has, has && m.Place < w.brokers && own.Plan.Store == h.Plan.Store, own.Term
 	h.StoppedTerm = own.StoppedTerm
 	return h
@@ -141,7 +144,7 @@ func (w *world) start(list List, place int) *launcher {
 	cfg.Machine = Machine{List: slices.Clone(list), Place: place}
 	cfg.Notes = map[int]Note{place: w.notes[w.folder(cfg.Machine)]}
 	l := &launcher{host: list[place], began: w.now}
-	l.agreement = newAgreement(cfg, State{Started: int64(w.now + w.skews[l.host]), Processes: 1, Ranks: 1, Locked: true})
+	l.agreement = newAgreement(cfg, State{Started: int64(w.now + w.skews[l.host]), Processes: 1, Ranks: 1, MinMachines: w.least, Locked: true})
 	w.launchers = append(w.launchers, l)
 	w.log("%s starts with %v", l.host, list)
 	return l
@@ -387,7 +390,7 @@ func (w *world) work(l *launcher) {
 		l.update(func(s *State) { s.Phase, s.Job = Training, "fit" })
 	case phase == Ready && opener == l.cfg.Place && awaited == nil:
 		if w.openJob(l) {
-			l.update(func(s *State) { s.Opens, s.Job = true, "fit" })
+			l.update(func(s *State) { s.Opens, s.Job, s.KnownRun = true, "fit", s.Plan.Run })
 		}
 	case phase == Training && w.jobOf(l).end != "":
 		l.update(func(s *State) { s.Phase, s.Succeeded = Serving, true })

@@ -65,6 +65,9 @@ func (o *Monitor) askAll(ctx context.Context, c Cluster, observe Observer) {
 	if err != nil { // The next turn tries again.
 		return
 	}
+	if own := o.m.state(); len(recs) > 0 && own.KnownRun != own.Plan.Run {
+		o.m.Peers.Update(func(s *machines.State) { s.KnownRun = s.Plan.Run })
+	}
 	for _, rec := range recs {
 		observe(ctx, rec, o.ask(ctx, c, rec))
 	}

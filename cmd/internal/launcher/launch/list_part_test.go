@@ -1,0 +1,123 @@
+package launch
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"tributary/cmd/internal/launcher/localrun"
+)
+
+// inList calls test with a world whose machines are down, and have --until-finished and --min-machines.
+func inList(t *testing.T, size, least int, test func(*world)) {
+	inWorld(t, 0, func(w *world) {
+		w.flags.UntilFinished, w.flags.MinMachines = true, least
+		w.flags.Wait = 10 * time.Second
+		for range size {
+			w.addMachine(1)
+		}
+		test(w)
+	})
+}
+
+func (w *world) startOnly(machines ...*machine) { w.startWith(func(*Cmd) {}, machines...) }
+
+// trainPast waits until the job has a checkpoint after the given step, and the machines train.
+func (w *world) trainPast(step uint64, machines ...*machine) {
+	w.Helper()
+	w.train(machines...)
+	w.await("a checkpoint", func() bool { return w.history().Step() > step })
+	w.floor.Store(w.reached.Load())
+}
+
+func TestStartWithPart(t *testing.T) {
+	inList(t, 4, 3, func(w *world) {
+		a, others := w.machines[0], w.machines[1:]
+		w.startOnly(others...)
+		w.train(others...)
+		w.says(others[2], "starting without a (--min-machines)")
+		w.says(others[2], "up to 2 times as long; a new job with --bundle 3 takes 1.33 times as long")
+		if ranks := w.history().Record.Spec.RankCount(); ranks != 4 {
+			w.Errorf("the job has %d ranks", ranks)
+		}
+		w.start(a, func(c *Cmd) { c.Nproc = 2 })
+		w.says(a, "warning: -n or --bundle differs")
+		w.train(a)
+		w.finishAll()
+	})
+}
+
+func TestCostOfAbsence(t *testing.T) {
+	for _, c := range []struct {
+		ranks, processes, all, present int
+		want                           string
+	}{
+		{8, 2, 4, 3, "up to 2 times as long; a new job with --bundle 3 takes 1.33 times as long, and has 24 batches in a step, so make them smaller"},
+		{24, 2, 4, 3, "up to 1.33 times as long"}, // That advice was followed.
+		{8, 1, 8, 6, "up to 2 times as long; a new job with --bundle 3 takes 1.33 times as long, and has 24 batches in a step, so make them smaller"},
+		{6, 1, 6, 3, "up to 2 times as long"},
+		{3, 1, 4, 3, ""},
+	} {
+		if got := strings.TrimPrefix(costOfAbsence(c.ranks, c.processes, c.all, c.present), "until then a step takes "); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestPartWaitsForKeysAndEqualMachines(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		b, c := w.machines[1], w.machines[2]
+		keys := filepath.Join(b.dir, keysDir)
+		w.check(os.Remove(keys))
+		w.start(b)
+		w.start(c, func(c *Cmd) { c.Nproc = 2 })
+		w.says(b, "to start without a, create the keys with: tributary keys "+keys+" --address a:24222,b:24222,c:24222")
+		w.check(os.Symlink(w.keys, keys))
+		w.says(b, "-n or --bundle on c differs from that on b")
+		time.Sleep(20 * time.Second)
+		w.notice(time.Millisecond, c)
+		if b.hasSaid("b is machine") {
+			w.Error("unequal machines have started")
+		}
+		w.start(c)
+		w.train(b, c)
+	})
+}
+
+// The run's only surviving machine is down while two empty ones start.
+func TestSecondRunGivesWay(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		a, others := w.machines[0], w.machines[1:]
+		w.settleWithBackups()
+		first := w.history().Record.SubmissionID()
+		w.cut(w.machines...)
+		w.floor.Store(0)
+		for _, m := range others {
+			w.replaceDisk(m)
+		}
+		w.startOnly(others...)
+		w.trainPast(0, others...)
+		w.start(a)
+		w.failWith("a has an earlier one, so this one ends, and both folders are kept", others...)
+		w.have(stillRuns, a)
+		w.checkFolderHasSteps(others[0])
+
+		for _, m := range others {
+			w.replaceDisk(m)
+		}
+		w.allowRestore()
+		w.startOnly(others...)
+		if w.train(w.machines...); w.history().Record.SubmissionID() != first {
+			w.Error("the earlier run has not continued")
+		}
+	})
+}
+
+func (w *world) checkFolderHasSteps(m *machine) {
+	w.Helper()
+	if h, err := (&localrun.Run{Dir: m.dir}).History(jobName); err != nil || h.Step() == 0 {
+		w.Errorf("the folder of %s has lost its job: %v", m.name, err)
+	}
+}
