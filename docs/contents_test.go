@@ -19,14 +19,14 @@ type chapter struct {
 var contents = []chapter{
 	{"Start here", []listedPage{
 		{"../README.md", "Overview", 999, "What is Tributary, and what are its limits? How do I try it, or start `ps` and `worker` processes?"},
-		{"install.md", "Install", 500, "How do I install the package, or use it in a notebook?"},
+		{"install.md", "Install", 500, "How do I install the package, or use it in a notebook? Which variables does my script get?"},
 		{"tutorial.md", "Tutorial", 1100, "How do I port a small script, kill a process, resume, and get the model?"},
-		{"concepts.md", "Concepts", 950, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need?"},
+		{"concepts.md", "Concepts", 950, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need? How do I keep experiments apart?"},
 		{"guarantees.md", "Guarantees", 900, "When are results bitwise reproducible? What can a crash lose?"},
 		{"benchmarks.md", "Benchmarks", 2600, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
 	}},
 	{"Train with PyTorch", []listedPage{
-		{"pytorch.md", "Train a PyTorch model", 1350, "What do I change in my script? How do I accumulate gradients? What does the import change in my process?"},
+		{"pytorch.md", "Train a PyTorch model", 1350, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
 		{"ddp.md", "Coming from DDP", 1200, "How do I port a script for DDP, torchrun or FSDP2?"},
 		{"frameworks.md", "Frameworks", 2100, "How do I use Hugging Face's `Trainer`, Lightning, Accelerate, JAX or numpy?"},
 		{"restarts.md", "Restarts", 2000, "How does my script survive a restart, keep its own state, and recover from a hang?"},
@@ -41,7 +41,7 @@ var contents = []chapter{
 		{"machines.md", "Several machines", 1400, "How do I run on several machines, or on spot machines with preemption? Which ports must be open?"},
 		{"schedulers.md", "Schedulers", 900, "How do I run on Kubernetes, SLURM or AWS?"},
 		{"failures.md", "Failures", 1600, "What happens when a process, machine, disk or network fails, and what must I do?"},
-		{"monitoring.md", "Monitoring", 800, "How do I watch a job in a terminal, a browser or Prometheus?"},
+		{"monitoring.md", "Monitoring", 800, "How do I watch a job in a terminal, a browser, TensorBoard or Prometheus?"},
 		{"troubleshooting.md", "Troubleshooting", 800, "Why does my job hang, run out of memory, or give other results than DDP?"},
 	}},
 	{"Federated and decentralised learning", []listedPage{
@@ -54,14 +54,14 @@ var contents = []chapter{
 		{"aggregation.md", "Aggregation", 300, "How do I combine gradients by another rule than the mean, such as the median?"},
 	}},
 	{"Operate a cluster", []listedPage{
-		{"cluster.md", "Clusters", 1200, "How do I start `ps` and `worker` processes, with gossip or in containers? What about NAT and proxies?"},
-		{"security.md", "Security", 1300, "How do I set up TLS and credentials? Which processes are trusted?"},
+		{"cluster.md", "Clusters", 1200, "How do I start `ps` and `worker` processes, with gossip or in containers? Which ports do they need?"},
+		{"security.md", "Security", 1300, "How do I set up TLS and credentials? Which processes are trusted? What about proxies?"},
 		{"operations.md", "Operations", 1300, "How do I stop, back up and restore jobs, add or remove servers, and use replicas?"},
 		{"compatibility.md", "Compatibility", 550, "What stays compatible, and how do I upgrade?"},
 	}},
 	{"Use built-in models, or Go", []listedPage{
 		{"data.md", "Your own data", 1700, "How do I train on a CSV, Parquet or Excel file without code, and predict with the model?"},
-		{"jobs.md", "Job files", 780, "How do I write a job file, train asynchronously, or leave stragglers behind?"},
+		{"jobs.md", "Job files", 780, "How do I write a job file, train asynchronously, leave stragglers behind, or fine-tune with LoRA?"},
 		{"search.md", "Tuning", 900, "How do I search for hyper-parameters?"},
 		{"go-api.md", "Go workers", 800, "How do I write a worker in Go?"},
 		{"research/README.md", "Research workloads", 0, "Which losses, policies and methods from papers are included, and do their claims hold?"},

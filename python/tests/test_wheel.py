@@ -44,15 +44,13 @@ class Wheel(unittest.TestCase):
                 os.chmod(z.extract(f, site), f.external_attr >> 16)
         return site
 
-    def test_trains(self):
+    def test_trains_and_has_the_manual(self):
+        site = self.install().resolve()
         cluster = Cluster()
         self.addCleanup(cluster.close)
-        env = {"PATH": "/nowhere", "PYTHONPATH": str(self.install()), "TRIBUTARY_NATS": cluster.nats}
+        env = {"PATH": "/nowhere", "PYTHONPATH": str(site), "TRIBUTARY_NATS": cluster.nats}
         run = subprocess.run([sys.executable, ROOT / "examples" / "numpy" / "digits.py"], env=env, cwd=self.dir, capture_output=True, text=True, timeout=100)
         self.assertRegex(run.stdout, "accuracy 0.[89]", run.stderr)
-
-    def test_help_names_installed_pages(self):
-        site = self.install().resolve()
         for command, page in ("--help", "pytorch.md"), ("fields", "reference/strategies.md"):
             text = subprocess.check_output([site / "tributary" / "bin" / "tributary", command], cwd=self.dir, text=True)
             paths = re.findall(r"[^\s(]+\.md", text)
