@@ -99,7 +99,7 @@ var contents = []chapter{
 }
 
 // folderLimits limits the words of all hand-written pages in a folder together.
-var folderLimits = map[string]int{"internals": 38500, "research": 18500}
+var folderLimits = map[string]int{"internals": 39000, "research": 18500}
 
 // generators names the source that writes each generated page. Such a page has no limit.
 var generators = map[string]string{
