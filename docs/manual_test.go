@@ -80,10 +80,17 @@ func TestQuotedScripts(t *testing.T) {
 	if !strings.HasSuffix(read(t, "../examples/pytorch/quickstart.py"), quickStart) {
 		t.Error("the README's script differs from examples/pytorch/quickstart.py")
 	}
-	federated := read(t, "../examples/federated/clinics.py") + read(t, "../examples/federated/own_server.py")
+	clinics := read(t, "../examples/federated/clinics.py")
 	for _, block := range codeBlocks(read(t, "federated.md"), "python") {
-		if !strings.Contains(federated, block) {
-			t.Errorf("the scripts in examples/federated lack this code of federated.md:\n%s", block)
+		if !strings.Contains(clinics, block) {
+			t.Errorf("examples/federated/clinics.py lacks this code of federated.md:\n%s", block)
+		}
+	}
+	_, quoting, _ := strings.Cut(read(t, "sites.md"), "[own_server.py]")
+	ownServer := read(t, "../examples/federated/own_server.py")
+	for line := range strings.Lines(codeBlocks(quoting, "python")[0]) {
+		if !strings.Contains(ownServer, line) {
+			t.Errorf("examples/federated/own_server.py lacks this line of sites.md: %s", line)
 		}
 	}
 	tutorial := read(t, "tutorial.md")
