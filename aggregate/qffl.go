@@ -12,7 +12,7 @@ func init() {
 		Name:    "qffl",
 		Doc:     "q-fair weights: the higher a rank's loss, the more it counts",
 		Paper:   "Li et al., Fair Resource Allocation in Federated Learning, ICLR 2020, arXiv:1905.10497 (q-FedAvg)",
-		Formula: "Σ F^q·uₖ / Σ (q·F^(q−1)·‖uₖ‖² + L·F^q) with the losses F, L = 1/lr and uₖ = −L·deltaₖ, or the gradients (Li et al., arXiv:1905.10497, algorithm 2). The result is L times that, for an update rule with rate lr, or 1 for deltas.",
+		Formula: "Σ F^q·uₖ / Σ (q·F^(q−1)·‖uₖ‖² + L·F^q) with the losses F, L = 1/lr and uₖ = −L·deltaₖ, or the gradients (Li et al., arXiv:1905.10497, algorithm 2). The result is L times that, for an optimizer with rate lr, or 1 for deltas.",
 		Notes: []string{
 			"Assumes losses above 0, at the parameters from which a rank started.",
 			"Not against a rank that reports a high loss.",

@@ -18,7 +18,7 @@ func (v *validator) checkDirectives(c *Contribution) error {
 		}
 	}
 	if len(c.Unused) > 0 && len(v.plan.Rule.Phases) > 1 {
-		return errors.New("a rule with several pushes per update cannot skip unused tensors")
+		return errors.New("an optimizer with several pushes per update cannot skip unused tensors")
 	}
 	if slices.ContainsFunc(c.Rates, func(lr float64) bool { return !(lr >= 0 && lr <= math.MaxFloat64) }) {
 		return fmt.Errorf("the learning rates are %v: want finite numbers of 0 or more", c.Rates)

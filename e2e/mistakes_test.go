@@ -31,7 +31,7 @@ bacth: 32
 		{"the same when it is submitted", []string{"submit", file}, 1, []string{"line 2: model.hiden", "line 6: bacth"}},
 		{"the same when it is run", []string{"up", file}, 1, []string{"line 2: model.hiden", "line 6: bacth"}},
 		{"misspelt rule", []string{"up", "--set", "optimizer.rule=adamm"}, 1, []string{"optimizer.rule", "adam"}},
-		{"misspelt rule to explain", []string{"rules", "adma"}, 1, []string{`unknown update rule "adma": did you mean "adam"?`}},
+		{"misspelt rule to explain", []string{"rules", "adma"}, 1, []string{`unknown optimizer "adma": did you mean "adam"?`}},
 		{"a pattern that matches nothing", []string{"up", "--set", "optimizer.no_decay=['*.bais']"}, 1, []string{`optimizer.no_decay[0]: "*.bais" matches no tensor`, "fc1.bias"}},
 		{"misspelt bound", []string{"up", "--set", "optimizer.clip.nrom=1"}, 1, []string{"optimizer.clip.nrom", "did you mean \"norm\"?"}},
 		{"rules", []string{"rules", "lamb"}, 0, []string{"trust ratio", "sum \"norms\" over each tensor (2 values)", "arXiv:1904.00962"}},

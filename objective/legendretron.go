@@ -23,7 +23,7 @@ With several blocks, x passes through the gradient of each block's own F in turn
 			"The network's tensors are objective.*; optimizer.groups gives them a rule. Evaluation and tributary predict take their probabilities.",
 			"On the built-in digits it is no better than cross-entropy; the paper's gains are on more than ten classes.",
 			"How the network's layers are scaled follows from rank 0's first batch, once, when the job is submitted.",
-			"The paper's weight decay of 0.001 is the update rule's.",
+			"The paper's weight decay of 0.001 is the optimizer's.",
 			"For tables the authors take blocks 2, hidden 2 and depth 4, with Adam at 0.01 and a weight decay of 0.01.",
 		},
 		Hypers: []optim.Hyper{number("hidden", 4, 2, 64, "units of the network's layers, an even number"), number("depth", 4, 1, maxLink, "its layers"),

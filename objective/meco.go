@@ -19,7 +19,7 @@ func init() {
 		Notes: []string{
 			"It learns f = ln p + constant; objective.log_u is that constant.",
 			"The column log_density is ln q. Without it f becomes the logarithm of p/q, the ratio of the two densities.",
-			"The paper's momentum is the update rule's: sgd with momentum and dampening 0.9.",
+			"The paper's momentum is the optimizer's: sgd with momentum and dampening 0.9.",
 			"Each rank adds its noise to ln u, and servers take the mean of the logarithms.",
 			"The noise must cover the data, or the parameters run away.",
 		},

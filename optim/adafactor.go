@@ -24,7 +24,7 @@ func init() {
 
 where rms is the root of the mean square over the tensor. Rows and columns are those of the matrices that the last two dimensions span: a tensor of more dimensions is a stack of them, each with a mean(r) of its own. Tensors of fewer dimensions have v ← B·v + (1−B)·Q for every element, and u = g/√v.`,
 		Differs: []string{
-			"With relative_step, the default, the rule has a rate of its own, and the job's schedule acts on nothing, its warm-up included. lr must then be 0.",
+			"With relative_step, the default, the optimizer has a rate of its own, and the job's schedule acts on nothing, its warm-up included. lr must then be 0.",
 			"scale_parameter multiplies a rate from outside too (fairseq).",
 			"Weights shrink by weight_decay times the final rate, with the size of the tensor in it; the paper has no decay.",
 			"beta1 averages finished steps, with rate and bound in them.",

@@ -12,7 +12,7 @@ import (
 func init() {
 	Register(Def{
 		Name:  "coto",
-		Doc:   "any rule for low-rank adapters, of which some rest in the first updates, so that all layers learn",
+		Doc:   "any optimizer for low-rank adapters, of which some rest in the first updates, so that all layers learn",
 		Paper: "Zhuang et al., ICML 2025, arXiv:2506.05713; zwebzone/coto README.md",
 		Formula: `Update t trains each pair of adapters (model.adapters) with the probability
 
@@ -20,9 +20,9 @@ func init() {
 
 and again from the draw if none were trained. A pair that rests adds nothing to its weight, and neither its parameters nor its slots change. All others, and tensors that are no adapters, take the step of the base rule. What is evaluated and served has all adapters.`,
 		Differs: []string{
-			"The rule does not know how long the job is: over stands for three quarters of its updates.",
+			"The optimizer does not know how long the job is: over stands for three quarters of its updates.",
 			"Each weight's pair is drawn by itself. In the reference those of one layer can rest together.",
-			"Adapters are known by their names, with .lora_a or .lora_b (any case) in them. A model without any takes the base rule's steps, with a warning.",
+			"Adapters are known by their names, with .lora_a or .lora_b (any case) in them. A model without any takes the base optimizer's steps, with a warning.",
 			"Clipping by a norm counts the gradients of pairs that rest.",
 			"A job that begins with trained adapters rests none of them at the first gradient.",
 		},
@@ -30,8 +30,8 @@ and again from the draw if none were trained. A pair that rests adds nothing to 
 			number("initial_p", 0.1, 1e-3, 1, "probability that a pair is trained in the first update"),
 			number("over", 1000, 1, inf, "updates until all are trained"),
 			number("seed", 0, 0, 1<<53, "of the draws"),
-			word("base", "adamw", nil, "name of the rule that takes the steps; any with one push per update that is evaluated at its parameters"),
-			settings("base_hyper", "hyper-parameters of that rule, which has the learning rate"),
+			word("base", "adamw", nil, "name of the optimizer that takes the steps; any with one push per update that is evaluated at its parameters"),
+			settings("base_hyper", "hyper-parameters of that optimizer, which has the learning rate"),
 		},
 		New32: newCoTo[float32],
 		New64: newCoTo[float64],
@@ -72,7 +72,7 @@ func newCoTo[T Float](v Values) (Rule[T], error) {
 	}
 	in := base.Spec()
 	if len(in.Phases) > 1 || in.Eval != "" || in.Beside != "" {
-		return nil, &HyperError{"coto", "base", fmt.Sprintf("coto: base: %s pushes twice per update or has a point of its own, which a base rule must not", name)}
+		return nil, &HyperError{"coto", "base", fmt.Sprintf("coto: base: %s pushes twice per update or has a point of its own, which a base optimizer must not", name)}
 	}
 	r := &coto[T]{base: base, initial: v.Float("initial_p"), over: v.Float("over"), key: rng.New(uint64(v.Float("seed")), "coto"), spec: *in, w: len(in.Slots)}
 	r.spec.Name, r.spec.Eval, r.spec.Runs = "coto", "w", false

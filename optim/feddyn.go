@@ -5,7 +5,7 @@ import "tributary/internal/vec"
 func init() {
 	Register(Def{
 		Name:  "feddyn",
-		Doc:   "server rule of FedDyn: the mean delta, and what keeps the clients' minima and the server's together",
+		Doc:   "server optimizer of FedDyn: the mean delta, and what keeps the clients' minima and the server's together",
 		Paper: "Acar et al., ICLR 2021, arXiv:2111.04263, Algorithm 1",
 		Formula: `It takes the mean of the deltas:
 

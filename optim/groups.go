@@ -19,7 +19,7 @@ type GroupRule[T Float] struct {
 
 // ErrGroups is wrapped by the errors of [Groups] about rules that cannot update
 // one model together.
-var ErrGroups = errors.New("rules do not go together")
+var ErrGroups = errors.New("optimizers do not go together")
 
 // Groups returns a rule that updates every tensor with the rule of its parameter group: tensor t uses rules[t.Group],
 // and rules[0] belongs to the default group.

@@ -36,7 +36,7 @@ func inPhases[T Float](rules []GroupRule[T]) (Rule[T], error) {
 }
 
 func errPhases(s *Spec) error {
-	return fmt.Errorf("%w: %s pushes %d times per update, which no group can do alone: want the same rule and pushes for all groups", ErrGroups, s.Name, len(s.Phases))
+	return fmt.Errorf("%w: %s pushes %d times per update, which no group can do alone: want the same optimizer and pushes for all groups", ErrGroups, s.Name, len(s.Phases))
 }
 
 // phased has a composition of groups for each phase.

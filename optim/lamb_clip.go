@@ -21,7 +21,7 @@ func init() {
     w ← w − lr·r·u`,
 		Differs: []string{
 			"The gradient is divided by max(1, G/max_grad_norm), with G the norm over all tensors of the model and no ε beside it; optimizer.clip.norm adds 10⁻⁶.",
-			"Tensors without decay have no trust ratio unless always_adapt. The default decay is 0: then the rule is Adam with clipping.",
+			"Tensors without decay have no trust ratio unless always_adapt. The default decay is 0: then the optimizer is Adam with clipping.",
 			"timm's bound of the ratio (trust_clip) is not built.",
 		},
 		Hypers: append(adamHypers(1e-3, 1e-6, 0, "decoupled decay, part of the step whose norm is taken"),

@@ -78,7 +78,7 @@ func newLearnedNet(rule string, weights Settings, inputs int, decays []float64, 
 			return bad("%v", err)
 		}
 		if rows != width || cols < 1 || cols > widestLearned {
-			return bad("%s is %d×%d, want %d inputs by up to %d outputs: is it of another rule, or of other features?", name, rows, cols, width, widestLearned)
+			return bad("%s is %d×%d, want %d inputs by up to %d outputs: is it of another optimizer, or of other features?", name, rows, cols, width, widestLearned)
 		}
 		b, _, n1, err := take(fmt.Sprintf("b%d", i))
 		if err != nil {
@@ -115,7 +115,7 @@ func newLearnedNet(rule string, weights Settings, inputs int, decays []float64, 
 		}
 	}
 	if used != len(weights) {
-		return bad("there are %s, of which %d are used: are they of another rule?", names, used)
+		return bad("there are %s, of which %d are used: are they of another optimizer?", names, used)
 	}
 	return n, nil
 }

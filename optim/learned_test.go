@@ -139,7 +139,7 @@ func TestLearnedWeights(t *testing.T) {
 		{"b1", nil, "b1 is no array of numbers"},
 		{"w1", matrix(4, 3), "b1 has 2 numbers, and w1 has 3 outputs"},
 		{"w1", append(slices.Repeat([]any{row(2)}, 3), row(1)), "w1 is no array of numbers"},
-		{"lstm", row(3), "there are b0, b1, lstm, w0, w1, of which 4 are used: are they of another rule?"},
+		{"lstm", row(3), "there are b0, b1, lstm, w0, w1, of which 4 are used: are they of another optimizer?"},
 		{"rms_decays", row(3), "rms_decays has 3 numbers, want 1"},
 	} {
 		w := good()

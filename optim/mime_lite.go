@@ -5,14 +5,14 @@ import "tributary/internal/vec"
 func init() {
 	Register(Def{
 		Name:  "mime_lite",
-		Doc:   "server rule of MimeLite: the mean delta, and a momentum of whole gradients that local steps apply",
+		Doc:   "server optimizer of MimeLite: the mean delta, and a momentum of whole gradients that local steps apply",
 		Paper: "Karimireddy et al., Mime, NeurIPS 2021, arXiv:2008.03606",
 		Formula: `It takes the mean of the deltas and of the clients' whole gradients G at the parameters that they got, and hands u out with the parameters:
 
     w ← w + lr·mean Δ
     u ← β·u + (1−β)·mean G     (sum: β·u + mean G)`,
 		Differs: []string{
-			"Momentum is the server's rule. convention sum is that of fedjax.",
+			"The server's optimizer is momentum. convention sum is that of fedjax.",
 			"Whole gradients are taken at the parameters that clients got; FedML takes them where local training ended.",
 		},
 		Hypers: []Hyper{

@@ -19,9 +19,9 @@ func init() {
 
 All other tensors, those of the first and the last layer among them, take the whole step.`,
 		Differs: append([]string{
-			"Which matrices are hidden is said by hidden, since a rule does not see the whole network.",
+			"Which matrices are hidden is said by hidden, since an optimizer does not see the whole network.",
 			"The rest of the parametrisation belongs to the model, and model.kind mup has it: outputs divided by the width, and a last layer that starts at 0.",
-			"Gradients with NaN halt the job, as with every rule. The reference takes 0 for them.",
+			"Gradients with NaN halt the job, as with every optimizer. The reference takes 0 for them.",
 		}, differsLearned...),
 		Hypers: append(learnedHypers(),
 			word("hidden", "", nil, "patterns of hidden matrices, with commas between them, such as fc2.weight"),

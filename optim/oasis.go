@@ -20,7 +20,7 @@ func init() {
 
 with sums over the whole model. lrₜ is the schedule's value, which only stands beside the rate, so that a warm-up from 0 does not hold η at 0. Where g = g′ the second bound is +∞ and the first alone acts; where w = w′ nothing can be learned, and where neither bound is finite neither: η and θ stay. η does not grow beyond what a float32 holds. The slot theta is 0 for +∞.`,
 		Differs: []string{
-			"lr is the first rate, η₁; from then on the rule finds its rates. The schedule only stands beside them, as a multiplier that does not enter η, so that a warm-up from 0 does not hold η at 0.",
+			"lr is the first rate, η₁; from then on the optimizer finds its rates. The schedule only stands beside them, as a multiplier that does not enter η, so that a warm-up from 0 does not hold η at 0.",
 			"D starts as the first Hutchinson sample, not as an average of several.",
 			"Where neither bound on η is finite, or the parameters have not moved, η stays. η is at most what a float32 holds.",
 			"Without adaptive the rate is the schedule's, and workers compute one gradient.",
@@ -30,7 +30,7 @@ with sums over the whole model. lrₜ is the schedule's value, which only stands
 			rate(0.1),
 			number("beta2", 0.999, 0, Below1, "decay rate of the average of the Hessian's diagonal"),
 			number("alpha", 1e-2, 0x1p-126, inf, "the scaled diagonal is at least this"),
-			flag("adaptive", true, "lr is the first rate and the rule finds the others; else lr is the rate"),
+			flag("adaptive", true, "lr is the first rate and the optimizer finds the others; else lr is the rate"),
 		},
 		New32: newOASIS[float32],
 		New64: newOASIS[float64],

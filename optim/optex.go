@@ -24,7 +24,7 @@ where length is length_scale times the mean of √|x_i| (normalize). An update w
 w is evaluated and served.`,
 		Differs: []string{
 			"The paper has the gradients at all points of a chain taken side by side, each by a worker. Here all ranks take that at the last one. With evaluate all an update goes to each point, the paper's results come out, and nothing is gained. examples/numpy/optex.py takes them in parallel.",
-			"The base rule is plain gradient descent.",
+			"The base optimizer is plain gradient descent.",
 			"Memory and time per parameter grow with history: it is for small models.",
 		},
 		Hypers: []Hyper{

@@ -43,7 +43,7 @@ func (s *Spec) overridableIn(group int) []string {
 func (s *Spec) CheckOverride(o Override) error {
 	switch {
 	case !slices.Contains(s.overridableIn(o.Group), o.Name):
-		return fmt.Errorf("%s of group %d cannot change under the rule %s: sgd, adam, adamw, amsgrad and rmsprop can change "+
+		return fmt.Errorf("%s of group %d cannot change under the optimizer %s: sgd, adam, adamw, amsgrad and rmsprop can change "+
 			"weight_decay, and a momentum that the job began with", o.Name, o.Group, s.Name)
 	case o.Name == OverrideMomentum && !(o.Value >= 0 && o.Value < 1):
 		return fmt.Errorf("momentum of group %d is %v: want 0 or more, and less than 1", o.Group, o.Value)

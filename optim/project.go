@@ -23,7 +23,7 @@ func Project[T Float](rule Rule[T], c Set) (Rule[T], error) {
 	case optimist: // which projects its second sequence, too
 		rule = r.within(c)
 	case in.Eval != "":
-		return nil, fmt.Errorf("%s is evaluated at a point of its own, which would leave the set: want another rule, such as sgd or adam", in.Name)
+		return nil, fmt.Errorf("%s is evaluated at a point of its own, which would leave the set: want another optimizer, such as sgd or adam", in.Name)
 	}
 	return keepIn(rule, c), nil
 }

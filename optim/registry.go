@@ -143,7 +143,7 @@ func (d *Def) BaseLR(v Values) (float64, error) {
 // Errors of this package's look-ups; match them with errors.Is.
 var (
 	// ErrUnknownRule is returned if no update rule has the requested name.
-	ErrUnknownRule = mistake.UnknownName.Wrap(errors.New("unknown update rule"))
+	ErrUnknownRule = mistake.UnknownName.Wrap(errors.New("unknown optimizer"))
 	// ErrHyper is returned if a hyper-parameter is unknown, has the wrong type or is out of range.
 	ErrHyper = errors.New("bad hyper-parameter")
 )
@@ -185,7 +185,7 @@ var registry Registry[Def]
 // both are mistakes in the program.
 func Register(d Def) {
 	if d.New32 == nil || d.New64 == nil {
-		panic(fmt.Sprintf("optim: rule %q is incomplete", d.Name))
+		panic(fmt.Sprintf("optim: optimizer %q is incomplete", d.Name))
 	}
 	registry.Add(d.Name, d.Hidden, d.Hypers, d)
 }
@@ -214,7 +214,7 @@ func New[T Float](name string, hyper map[string]any) (Rule[T], error) {
 	if f, ok := any(d.New64).(func(Values) (Rule[T], error)); ok {
 		return f(v)
 	}
-	return nil, fmt.Errorf("rule %q: no version for elements of type %T", name, T(0))
+	return nil, fmt.Errorf("optimizer %q: no version for elements of type %T", name, T(0))
 }
 
 // Resolve checks hyper against the definition and fills in the defaults. All

@@ -56,7 +56,7 @@ func TestNewErrors(t *testing.T) {
 		hyper map[string]any
 		want  []string // all in the error
 	}{
-		{"adma", nil, []string{`unknown update rule "adma"`, `did you mean "adam"?`}},
+		{"adma", nil, []string{`unknown optimizer "adma"`, `did you mean "adam"?`}},
 		{"zzzzzzz", nil, []string{"want one of adadelta, adafactor, adagrad,"}},
 		{"sgd", map[string]any{"momentun": 0.9}, []string{`sgd has no "momentun"`, `did you mean "momentum"?`}},
 		{"adam", map[string]any{"beta": 0.9, "eps": -1, "weightdecay": 1}, []string{`"betas"`, `eps: want 0 or more, got -1`, `"weight_decay"`}},

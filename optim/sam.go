@@ -11,7 +11,7 @@ import (
 func init() {
 	Register(Def{
 		Name:  "sam",
-		Doc:   "any rule, with gradients taken where the loss is worst nearby, to find flat minima",
+		Doc:   "any optimizer, with gradients taken where the loss is worst nearby, to find flat minima",
 		Paper: "Foret et al., ICLR 2021, arXiv:2010.01412; google-research/sam sam_jax/training_utils/flax_training.py",
 		Formula: `Workers push twice per step, of the same batch:
 
@@ -22,17 +22,17 @@ where the norm runs over the whole model, without an epsilon, and both gradients
 		Differs: []string{
 			"By default (sync_perturbation) the mean gradient of all ranks perturbs, and a step takes two pushes of the same batch. In the paper every worker perturbs by its own gradient; that is sync_perturbation: false, which takes one push.",
 			"There is no ε beside the norm; a gradient of 0 perturbs nothing. Ports add 10⁻¹².",
-			"Decay of the base rule acts in its step alone. In the authors' code the L2 term is part of the loss, so that both gradients see it.",
-			"With only and the objective cdan it is SDAT (Rangwani et al., ICML 2022, arXiv:2206.08213). Groups may have their own base rules and rates; the perturbation is one for all.",
-			"Base is any rule of one push that asks for the same at every step.",
+			"Decay of the base optimizer acts in its step alone. In the authors' code the L2 term is part of the loss, so that both gradients see it.",
+			"With only and the objective cdan it is SDAT (Rangwani et al., ICML 2022, arXiv:2206.08213). Groups may have their own base optimizers and rates; the perturbation is one for all.",
+			"Base is any optimizer of one push that asks for the same at every step.",
 		},
 		Hypers: []Hyper{
 			number("rho", 0.05, 0, inf, "distance of the perturbation"),
 			settings("rho_schedule", "how rho changes from update to update, as optimizer.schedule says it of the learning rate; lengths are in updates and have to be named"),
 			flag("normalize", true, "move by rho along the gradient, whatever its length; else by rho times the gradient, which needs no sum over the model"),
 			{Name: "only", Default: Patterns{}, Doc: "tensors that are perturbed, and that the norm runs over; none means all"},
-			word("base", "sgd", nil, "name of the rule that takes the step; any of one phase that needs the same roles at every step"),
-			settings("base_hyper", "hyper-parameters of that rule, which has the learning rate"),
+			word("base", "sgd", nil, "name of the optimizer that takes the step; any of one phase that needs the same roles at every step"),
+			settings("base_hyper", "hyper-parameters of that optimizer, which has the learning rate"),
 			flag("sync_perturbation", true, "perturb by the mean gradient, with two pushes; else every worker by its own gradient, with one"),
 		},
 		New32: newSAM[float32],
@@ -86,7 +86,7 @@ func newSAM[T Float](v Values) (Rule[T], error) {
 	}
 	spec := *base.Spec()
 	if len(spec.Phases) > 1 || spec.Optional != nil || spec.Perturb != nil || spec.Compete != (Competition{}) {
-		return nil, &HyperError{"sam", "base", fmt.Sprintf("sam: base: %s does not push the same once per step, which a base rule must", name)}
+		return nil, &HyperError{"sam", "base", fmt.Sprintf("sam: base: %s does not push the same once per step, which a base optimizer must", name)}
 	}
 	spec.Name = "sam"
 	near, err := samPoint(v)

@@ -5,7 +5,7 @@ import "tributary/internal/vec"
 func init() {
 	Register(Def{
 		Name:  "scaffold",
-		Doc:   "server rule of SCAFFOLD: the mean delta, and a control variate that takes the drift out of local steps",
+		Doc:   "server optimizer of SCAFFOLD: the mean delta, and a control variate that takes the drift out of local steps",
 		Paper: "Karimireddy et al., ICML 2020, arXiv:1910.06378, Algorithm 1",
 		Formula: `It takes the mean of the deltas and of the changes of the clients' control variates, and hands c out with the parameters:
 

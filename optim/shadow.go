@@ -70,7 +70,7 @@ func ShadowAfter[T Float](rule Rule[T], c ShadowSpec, updates uint64) (Rule[T], 
 	case !(c.Extrapolate >= 0 && c.Extrapolate < 1):
 		return nil, fmt.Errorf("extrapolate: got %v, want 0 to below 1", c.Extrapolate)
 	case in.Eval != "" || in.Beside != "":
-		return nil, fmt.Errorf("%s has a point of its own that is evaluated or sent to clients: leave out the shadow, or choose another rule", in.Name)
+		return nil, fmt.Errorf("%s has a point of its own that is evaluated or sent to clients: leave out the shadow, or choose another optimizer", in.Name)
 	}
 	r := &shadow[T]{Rule: rule, spec: *in, rate: T(c.Rate), beyond: T(c.Extrapolate)}
 	if !stays {

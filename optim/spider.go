@@ -22,7 +22,7 @@ where both gradients of a difference are of the same batch B and the norm is tha
 		Differs: []string{
 			"Every period steps the gradient is that over all examples, never that of a large sample.",
 			"The length of a normalised step is lr, with its schedule, where the paper has a constant of the loss and the accuracy. Nothing stops at a small estimate, and the last parameters are the answer, not a random iterate.",
-			"Both gradients of a difference are of one batch and one push. Clipping refuses the rule.",
+			"Both gradients of a difference are of one batch and one push. Clipping refuses the optimizer.",
 		},
 		Hypers: []Hyper{
 			rate(0.01),

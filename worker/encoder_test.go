@@ -73,7 +73,7 @@ func TestMistakesAroundObjectives(t *testing.T) {
 		"objective=ensloss; optimizer.rule=sania_adam_sqr":                                       "a value that is no loss",
 		"objective=ensloss; optimizer.rule=oasis":                                                "(adamw, lamb, sgd)",
 		"objective=ensloss; optimizer.rule=sophia_g":                                             "(adamw, lamb, sgd)",
-		"optimizer.rule=schedule_free_sgd; optimizer.shadow.rate=0.1":                            "leave out the shadow, or choose another rule",
+		"optimizer.rule=schedule_free_sgd; optimizer.shadow.rate=0.1":                            "leave out the shadow, or choose another optimizer",
 		"optimizer.shadow={reference: true, every: 5}":                                           "rate: got 0",
 		"optimizer.shadow={rate: 1, extrapolate: 1}":                                             "extrapolate: got 1, want 0 to below 1",
 		"objective=sy_con; federated.clients=4":                                                  "want its form without one",

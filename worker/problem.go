@@ -66,7 +66,7 @@ func (t *Task) checkProblem(tensors []layout.Tensor) error {
 	sets := t.Spec.Optimizer.Sets()
 	for i := range tensors {
 		if x := &tensors[i]; sets[x.Group].Kind != optim.Simplex {
-			return fmt.Errorf("optimizer: %s is a mixed strategy, which must stay a distribution: want project: simplex, or the rule exp_gradient", x.Name)
+			return fmt.Errorf("optimizer: %s is a mixed strategy, which must stay a distribution: want project: simplex, or the optimizer exp_gradient", x.Name)
 		}
 	}
 	return err

@@ -95,7 +95,7 @@ func TestFederatedMistakes(t *testing.T) {
 		"{federated: {}, strategy: SCAFFOLD, on_loss: shrink}":                                    "on_loss: shrink continues without lost clients",
 		"{federated: {local: {mu: 0.1, momentum: 0.5}}, strategy: FedNova}":                       "aggregate.hyper.prox: fednova: no mass is known for local steps with both momentum and prox",
 		"{federated: {local: {schedule: {kind: linear}}}, strategy: QFedAvg}":                     "federated.local.schedule: qffl weighs by the clients' learning rate",
-		"{federated: {}, strategy: SCAFFOLD, optimizer: {groups: [{match: [\"*\"], rule: sgd}]}}": "optimizer.groups: rules do not go together: scaffold says what the clients",
+		"{federated: {}, strategy: SCAFFOLD, optimizer: {groups: [{match: [\"*\"], rule: sgd}]}}": "optimizer.groups: optimizers do not go together: scaffold says what the clients",
 		"{federated: {}, strategy: FedAdagrad, optimizer: {hyper: {bias_correction: t}}}":         `fedadagrad has no "bias_correction"`,
 	} {
 		if _, err := Parse([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {

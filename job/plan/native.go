@@ -42,7 +42,7 @@ func checkRounding(r *job.Record) error {
 	if !r.Spec.RoundAggregate || r.Spec.CanRoundAggregate() || r.Began != nil && r.Began.RoundAggregate {
 		return nil
 	}
-	return job.Problems{{Path: "round_aggregate", Text: fmt.Sprintf("needs the encoding native and a rule other than external, "+
+	return job.Problems{{Path: "round_aggregate", Text: fmt.Sprintf("needs the encoding native and an optimizer other than external, "+
 		"and the job has %s and %s: want false", r.Spec.Encoding.Push, r.Spec.Optimizer.Rule)}}
 }
 

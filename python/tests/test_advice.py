@@ -55,7 +55,7 @@ class Jobs(Case):
     def test_names_and_settings_of_jobs(self):
         with self.refused('has no name: pass job="my-model"'):
             join()
-        with self.refused("the rule feddyn is for federated rounds.*tributary rules lists the others"):
+        with self.refused("the optimizer feddyn is for federated rounds.*tributary rules lists the others"):
             tributary.join("named", {"w": np.ones(2)}, rule="feddyn", steps=4)
         self.assertIn("adamw", subprocess.check_output([PS, "rules"], text=True))
         push(join("named", rule="adamw"), 2)

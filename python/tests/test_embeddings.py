@@ -300,7 +300,7 @@ class Loops(Case):
         def wrapped(model):
             with self.assertLogs("tributary") as logs:
                 opt = tributary.wrap(model, torch.optim.Adam(model.parameters()), "only-rows", steps=2)
-            self.assertIn("table 'embedding' has its own update rule", logs.output[0])
+            self.assertIn("table 'embedding' has its own optimizer", logs.output[0])
             return opt
 
         for make in (lambda model: self.join(model, steps=2), wrapped):

@@ -236,7 +236,7 @@ class Exports(Case):
         edited = tributary.Embedding(2, admit=0).load(whole)  # Its rows are no longer the file's, and no id gets a new one.
         edited.state_dict()["rows"].fill_(7)
         self.assertEqual(rows_of(tributary.Embedding.load(trained(edited, 50, 1)))[1][:7], [[7, 7]] * 7)
-        with self.refused("that of the rule adagrad, and the job has ftrl"):
+        with self.refused("that of the optimizer adagrad, and the job has ftrl"):
             self.join(tributary.Embedding.load(half, freeze=False, rule="ftrl"))
         with self.refused("admit: got 2, want a probability"):
             self.join(tributary.Embedding(2, admit=2))

@@ -214,7 +214,7 @@ class Habits(unittest.TestCase):
                     self.turn(opt, model, x, y)
                 state = opt.state_dict()
             torch.testing.assert_close(flat(model), flat(plain), rtol=1e-4, atol=1e-5)
-        with self.assertRaisesRegex(ValueError, "another rule: it has m, v, vm, and sgd has none"):
+        with self.assertRaisesRegex(ValueError, "another optimizer: it has m, v, vm, and sgd has none"):
             self.optimizer(model, "state-of-another", state=state)
         with self.assertRaisesRegex(ValueError, "that of 2 parameters, and the model has 4"):
             self.optimizer(model, "state-of-less", state=torch.optim.SGD(model[0].parameters(), lr=1).state_dict())

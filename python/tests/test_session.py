@@ -85,7 +85,7 @@ class Sessions(unittest.TestCase):
         self.join("named", {"w": np.zeros(3)}, rule="sgd", lr=0.1, steps=5)
         with self.assertRaisesRegex(tributary.JobDiffers, r"(?s)tensor w has shape \[3\] there and \[4\] here.*tensor v is not there.*steps is 5 there and 6 here"):
             self.join("named", {"w": np.zeros(4), "v": np.zeros(1)}, rule="sgd", lr=0.1, steps=6)
-        with self.assertRaisesRegex(tributary.TributaryError, 'unknown update rule "adamv"'):
+        with self.assertRaisesRegex(tributary.TributaryError, 'unknown optimizer "adamv"'):
             self.join("unknown", {"w": np.zeros(3)}, rule="adamv")
         with self.assertRaisesRegex(ValueError, "cgo needs a player that maximizes"):
             self.join("unknown", {"w": np.zeros(3)}, rule="cgo")

@@ -38,7 +38,7 @@ def with_server_state(o: Any, out: dict) -> dict:
         return out
     try:
         if o.session.slots is None:
-            raise TributaryError("the job's update rule keeps its state in other shapes than torch does")
+            raise TributaryError("the job's optimizer keeps its state in other shapes than torch does")
         values: dict[str, Sequence[torch.Tensor]] = {}
         for name in o.session.slots:
             arrays, updates = o.session.slot(name)

@@ -120,7 +120,7 @@ class Tables:
         for params in (g["params"] for g in groups):
             if params and all(id(p) in names for p in params):
                 log.warning(
-                    "table %r has its own update rule, and ignores the settings of its parameter group: "
+                    "table %r has its own optimizer, and ignores the settings of its parameter group: "
                     'give them to the module, as in tributary.Embedding(dim, rule="adagrad", lr=0.05)',
                     names[id(params[0])],
                 )

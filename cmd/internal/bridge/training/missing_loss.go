@@ -43,6 +43,6 @@ func (m *missingLoss) reader(spec *job.Spec, rank int) string {
 // WarnOfMissingLoss is called for a rank without a loss. It warns once if a rule of the job reads that loss.
 func (c *Core) WarnOfMissingLoss(spec *job.Spec, rank int, remedy string) {
 	if rule := c.missingLoss.reader(spec, rank); rule != "" && !c.missingLoss.warned.Swap(true) {
-		c.Conn.Warn("the rule " + rule + " needs the loss, and none was given, so it takes 0 and does not train as it should: " + remedy)
+		c.Conn.Warn("the optimizer " + rule + " needs the loss, and none was given, so it takes 0 and does not train as it should: " + remedy)
 	}
 }

@@ -90,7 +90,7 @@ func (s *Session) join(ctx context.Context, q *OpenRequest) (*Opened, error) {
 		return nil, err
 	}
 	if has := slotsOf(rule.Spec()); len(q.Slots) > 0 && !isState(rule.Spec(), q.Slots) {
-		return nil, attach.ErrUsage.Errorf("the optimizer state belongs to another rule: it has %s, and %s has %s", strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
+		return nil, attach.ErrUsage.Errorf("the optimizer state belongs to another optimizer: it has %s, and %s has %s", strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
 	}
 	described := &q.Description
 	rec, made, err := s.submitter.find(ctx, s.withReplicas(spec, described), described)

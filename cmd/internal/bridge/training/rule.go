@@ -61,7 +61,7 @@ func checkRule(spec *job.Spec, rule *optim.Spec, q *ruleRequest) error {
 	case derives(rule) && spec.Estimator() != nil:
 		why = "needs more than the gradient that is estimated from losses"
 	case len(q.Maximize) > 0 && !rule.Game:
-		why = "cannot maximize: sgd and the rules for games, such as extragradient, can"
+		why = "cannot maximize: sgd and the optimizers for games, such as extragradient, can"
 	case len(q.Maximize) == 0 && rule.Compete != (optim.Competition{}):
 		return attach.ErrUsage.Errorf(`the rule %s needs a player that maximizes the loss: pass param_groups=[{"params": …, "maximize": True}], or join(…, maximize=[names])`,
 			rule.Name)
@@ -73,7 +73,7 @@ func checkRule(spec *job.Spec, rule *optim.Spec, q *ruleRequest) error {
 		}
 		return nil
 	}
-	return attach.ErrUsage.Errorf("the rule %s %s; tributary rules lists the others", rule.Name, why)
+	return attach.ErrUsage.Errorf("the optimizer %s %s; tributary rules lists the others", rule.Name, why)
 }
 
 // serveRule checks the update rule of the joined job with [checkRule], and initializes s for that rule.
@@ -129,7 +129,7 @@ func (s *ruleState) followRule(c *client.Contribution, buffer []float32) error {
 	if d := s.derivation; d != nil && d.rank == c.Rank && d.done {
 		c.Extra = d.vectors
 	} else if s.rule.Derives {
-		return attach.ErrUsage.Errorf("the rule %s needs more than the gradient at the parameters (%s): call step(rank, closure) in place of push(rank, grads)",
+		return attach.ErrUsage.Errorf("the optimizer %s needs more than the gradient at the parameters (%s): call step(rank, closure) in place of push(rank, grads)",
 			s.rule.Rule, strings.Join(needs(s.worker.Plan().Rule, s.now.Roles), ", "))
 	} else {
 		negate(c.Grad, s.rivals)

@@ -35,7 +35,7 @@ import (
 // Cmd groups the benchmarks.
 type Cmd struct {
 	Step      benchStepCmd      `cmd:"" help:"Time a synchronous AdamW step, with servers and workers in separate processes."`
-	Kernels   benchKernelsCmd   `cmd:"" help:"Compare update rules and aggregation with the memory bandwidth."`
+	Kernels   benchKernelsCmd   `cmd:"" help:"Compare optimizers and aggregation with the memory bandwidth."`
 	Aggregate benchAggregateCmd `cmd:"" help:"Measure aggregation rules: kernels, whole rules, traffic between shards and step time."`
 	Transport benchTransportCmd `cmd:"" help:"Send single messages between two processes, over every transport."`
 	Bare      benchBareCmd      `cmd:"" help:"A step without a protocol, for bench step." hidden:""`

@@ -134,5 +134,5 @@ papers: build ## the tables of docs/research/claims.md: claims of papers beside 
 	$(GO) run ./examples/search papers docs/pictures
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(CURRENT_PYTHON) examples/papers/pytorch/claims.py # after make python-current
 
-bench-kernels: ## update rules against the bandwidth of memory
+bench-kernels: ## optimizers against the bandwidth of memory
 	$(GO) run ./cmd/ps bench kernels

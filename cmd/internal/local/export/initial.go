@@ -43,7 +43,7 @@ func (in *Initial) AddFile(first *admin.First, p *plan.Pipeline) error {
 		}
 		if n := f.Meta[metaUpdates]; n != "" && p.Spec.Optimizer.Updates == 0 {
 			in.Notes = append(in.Notes, fmt.Sprintf("the optimizer's state has seen %.20s updates, and this job counts from 0: "+
-				"set optimizer.updates to %.20[1]s if its rule depends on the count, as momentum and Adam do", n))
+				"set optimizer.updates to %.20[1]s if its optimizer depends on the count, as momentum and Adam do", n))
 		}
 	case len(sources) == 0:
 		return fmt.Errorf("%s has none of the job's tables: want the tensors %s%s and %[2]s%[4]s", path, p.Tables()[0].Name, idsSuffix, rowsSuffix)
@@ -58,7 +58,7 @@ func (in *Initial) AddFile(first *admin.First, p *plan.Pipeline) error {
 }
 
 func otherRule(has, want string) error {
-	return fmt.Errorf("its optimizer state is that of the rule %.40s, and the job has %s: use that rule, or export without --state", has, want)
+	return fmt.Errorf("its optimizer state is that of the optimizer %.40s, and the job has %s: use that optimizer, or export without --state", has, want)
 }
 
 // addDense sets first.Params to the dense parameters in f. It also adds the optimizer's state, if f has any.
