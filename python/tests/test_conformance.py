@@ -83,6 +83,12 @@ class Seeds(unittest.TestCase):
         self.check("hf:204", Failure("SIGTERM", "on_evaluate", 2, True), Failure("stop", "on_evaluate", 2, True),
                    ask="should_training_stop", ask_in="on_evaluate", ask_at=2, steer=False)
 
+    def test_trainer_runs_again_after_an_evaluation_without_a_save(self):
+        self.check("hf:41", Failure("kill", "result", 4, True), stateful=True, save="best", eval="epoch", epochs=2)
+
+    def test_trainer_finds_a_best_checkpoint_that_precedes_its_evaluation(self):
+        self.check("hf:50", Failure("kill", "result", 6, True), save="steps", every=2, eval="epoch", limit=1, best=False, ask=None)
+
     def test_trainer_steers_by_saves_and_logs(self):
         for event in "on_save", "on_log":
             with self.subTest(event):

@@ -12,6 +12,8 @@ import torch
 c = json.loads(pathlib.Path("draw.json").read_text())
 IS_JOB = "TRIBUTARY_RUN" in os.environ
 JOB_OPTIONS = {"settings": {"checkpoint": {"every": 2}}} if c["failure"] and c["failure"][0] == "rollback" else {}
+if c["framework"] == "lightning" and c["failure"] and (c["failure"][0], c["failure"][2]) == ("stay away", 0):
+    JOB_OPTIONS = {"settings": {"timeouts": {"start": "5s"}}}  # The job would wait a minute for a process that has not joined.
 TRACE = f"trace-{time.time_ns()}-{os.getpid()}"
 
 torch.manual_seed(0)

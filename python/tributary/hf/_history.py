@@ -30,6 +30,8 @@ def continue_history(trainer: Any, epoch_ended: bool, running: bool, repeats: bo
         for name in ("best_metric", "best_global_step", "best_model_checkpoint"):
             setattr(state, name, getattr(saved, name))
         for name, states in (saved.stateful_callbacks or {}).items():  # type: ignore[union-attr]
+            if name in state.stateful_callbacks:  # It has the states of the last checkpoint, which save_state() writes.
+                state.stateful_callbacks[name] = states
             callbacks = (
                 c
                 for c in trainer.callback_handler.callbacks

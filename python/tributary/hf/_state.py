@@ -12,7 +12,7 @@ from transformers.trainer_callback import ExportableState
 
 from .._frameworks.best_place import BestPlace
 from .._frameworks.job_state import SmallStates
-from .._frameworks.records import Records
+from .._frameworks.records import Records, plain
 from .._launch import machines
 from .._launch.leading import hidden_file
 from .._loop.objects import from_text
@@ -46,7 +46,12 @@ def _has_best(folder: str, state: Any) -> bool:
             saved = json.load(file)
     except (OSError, ValueError):
         return False
-    return saved.get("global_step") != state.best_global_step or saved.get("best_metric") == state.best_metric
+    if saved.get("global_step") != state.best_global_step or saved.get("best_metric") == state.best_metric:
+        return True
+    # The save at a step's end precedes the evaluation at the epoch's end, so the checkpoint lacks that metric.
+    logs = saved.get("log_history", [])
+    own = json.dumps(state.log_history[: len(logs)], default=plain, sort_keys=True)
+    return saved.get("best_global_step") != state.best_global_step and own == json.dumps(logs, sort_keys=True)
 
 
 class KeptState:
