@@ -1,4 +1,7 @@
-"""Passes ids and rows to the worker and back, through shared memory (docs/internals/protocol.md, "An attached process")."""
+"""Passes ids and rows to the worker and back, through shared memory.
+
+See "An attached process" in docs/internals/protocol.md.
+"""
 
 import contextlib
 import os

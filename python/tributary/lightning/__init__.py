@@ -37,8 +37,8 @@ def adopt(
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
         seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
             `seed_everything`.
-        divide_evaluation: Whether the processes [divide the batches](../evaluation.md) of validation and test. Otherwise
-            each computes all of them.
+        divide_evaluation: Whether the processes [divide the batches](../evaluation.md) of validation and test.
+            Otherwise each computes all of them.
         **options: Further arguments of `wrap`.
     """
     if not hasattr(trainer, "fit_loop") or isinstance(trainer, type):

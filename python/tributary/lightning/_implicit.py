@@ -45,8 +45,8 @@ def warn_of_predictions(trainer: Any, job: str, warn: WarnOnce) -> None:
 def warn_of_inner_validation(job: str, warn: WarnOnce) -> None:
     """Is called when a process with several ranks validates between two batches of one step."""
     warn(
-        "job %r: this process serves several ranks and validates within a step, so the batches of some ranks are on the "
-        "other side of the validation than under DDP: if the validation changes the loss, validate after a multiple "
-        "of accumulate_grad_batches",
+        "job %r: this process serves several ranks and validates within a step, so the batches of some ranks are on "
+        "the other side of the validation than under DDP: if the validation changes the loss, validate after a "
+        "multiple of accumulate_grad_batches",
         job,
     )
