@@ -23,7 +23,7 @@ var contents = []chapter{
 		{"tutorial.md", "Tutorial", 1100, "How do I port a small script, kill a process, resume, and get the model?"},
 		{"concepts.md", "Concepts", 950, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need? How do I keep experiments apart?"},
 		{"guarantees.md", "Guarantees", 900, "When are results bitwise reproducible? What can a crash lose?"},
-		{"benchmarks.md", "Benchmarks", 2600, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
+		{"benchmarks.md", "Benchmarks", 3400, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
 	}},
 	{"Train with PyTorch", []listedPage{
 		{"pytorch.md", "Train a PyTorch model", 1350, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
