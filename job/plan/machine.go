@@ -13,8 +13,11 @@ func (p *Pipeline) bytesBesideServer() int64 {
 		return 0
 	}
 	_, worker := p.Processes()
-	return worker - p.Shared()*p.replicas()/int64(p.Servers)
+	return worker - p.sharedWithOneServer()
 }
+
+// sharedWithOneServer returns the part of [Pipeline.Shared] that one server holds, in its primaries and its backups.
+func (p *Pipeline) sharedWithOneServer() int64 { return p.Shared() * p.replicas() / int64(p.Servers) }
 
 // ExplainMachine is like [Pipeline.ExplainCapacity] for a server on one of the given number of machines that run the
 // job's workers. That number is 0 for a server on another machine.

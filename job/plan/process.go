@@ -204,7 +204,7 @@ func (p *Pipeline) memory(stateOwners string) string {
 	if len(p.Tables()) > 0 {
 		text += "; the server's figure is for full tables"
 	}
-	if n := p.Shared(); n > 0 {
+	if n := p.sharedWithOneServer(); n > 0 {
 		text += fmt.Sprintf(", which on a server's host shares %s of it with the server", Rounded(n))
 	}
 	text += p.explainPacking() + p.explainUsualMachine()

@@ -25,3 +25,19 @@ func TestCapacity(t *testing.T) {
 		}
 	}
 }
+
+// A worker keeps 8 GB of versions of 10⁹ parameters, and shares only those that the server on its host holds.
+func TestExplainNamesWhatOneServerShares(t *testing.T) {
+	for _, c := range []struct {
+		servers, replicas int
+		want              string
+	}{{1, 1, "8.0 GB"}, {4, 1, "2.0 GB"}, {4, 2, "4.0 GB"}} {
+		p := compile(t, tensorsJob(func(s *job.Spec) {
+			s.Model.Tensors = []layout.Tensor{{Name: "w", Shape: []int{1_000_000, 1000}}}
+			s.Workers, s.Ranks, s.Servers, s.Replicas, s.MemoryBudget = 1, 1, c.servers, c.replicas, 1<<40
+		}))
+		if text := p.Explain(); !strings.Contains(text, "shares "+c.want+" of it") {
+			t.Errorf("%d servers with %d replicas: want %s shared:\n%s", c.servers, c.replicas, c.want, text)
+		}
+	}
+}
