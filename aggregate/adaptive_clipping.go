@@ -16,11 +16,11 @@ func init() {
 	}
 	Register(Def{
 		Name:    "adaptive_clipping",
-		Doc:     "the mean after outliers are zeroed and the other contributions are clipped to an adaptive norm",
+		Doc:     "the mean after outliers are zeroed and the other gradients are clipped to an adaptive norm",
 		Paper:   "Andrew et al., NeurIPS 2021, arXiv:1905.03871; google-parfait/tensorflow-federated, robust_aggregator",
-		Formula: "The mean behind two guards whose thresholds follow the contributions, as TensorFlow Federated's robust_aggregator has them (the thresholds are Andrew et al.'s, arXiv:1905.03871). What has an element beyond 2·z + 1 becomes zeros, whose examples count; then what is longer than C is shortened to C. After a step z is multiplied by exp(−zero_rate·(part of the contributions within z − zero_quantile)), C likewise. Each guard can be left out.",
+		Formula: "The mean behind two guards whose thresholds follow the gradients, as TensorFlow Federated's robust_aggregator has them (the thresholds are Andrew et al.'s, arXiv:1905.03871). What has an element beyond 2·z + 1 becomes zeros, whose examples count; then what is longer than C is shortened to C. After a step z is multiplied by exp(−zero_rate·(part of the gradients within z − zero_quantile)), C likewise. Each guard can be left out.",
 		Notes: []string{
-			"Assumes that most contributions are sound, and some steps until the thresholds have settled.",
+			"Assumes that most gradients are sound, and some steps until the thresholds have settled.",
 			"By examples a mean by mass; thresholds are compared without it.",
 			"Not against wrong directions, nor against many ranks that grow slowly: the thresholds follow them.",
 		},
@@ -28,11 +28,11 @@ func init() {
 		Hypers: []optim.Hyper{
 			{Name: "zeroing", Default: true, Doc: "leave out what has an element beyond twice the estimate, plus 1"},
 			above("zero", 10, "first estimate of the greatest element"),
-			unit("zero_quantile", 0.98, "part of the contributions below the estimate"),
+			unit("zero_quantile", 0.98, "part of the gradients below the estimate"),
 			{Name: "zero_rate", Default: math.Ln10, Max: 100, Doc: "how fast it follows"},
 			{Name: "clipping", Default: true, Doc: "shorten the others to the estimated norm"},
 			above("clip", 1, "first estimate of the norm"),
-			unit("clip_quantile", 0.8, "part of the contributions below the estimate"),
+			unit("clip_quantile", 0.8, "part of the gradients below the estimate"),
 			{Name: "clip_rate", Default: 0.2, Max: 100, Doc: "how fast it follows"},
 		},
 		New: func(v Values) (Solver, error) {

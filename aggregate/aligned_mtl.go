@@ -10,9 +10,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "aligned_mtl",
-		Doc:     "the mean of the contributions after they are made orthogonal and equal in norm",
+		Doc:     "the mean of the gradients after they are made orthogonal and equal in norm",
 		Paper:   "Senushkin et al., Independent Component Alignment, CVPR 2023, arXiv:2305.19000",
-		Formula: "The mean of the contributions after they were made orthogonal and equally long, with the least change: w = √λ·V·diag(λₖ^−½)·Vᵀ·u with the eigenvalues λₖ of G above rank_eps·m·λ_max and λ the smallest of them, or by scale_mode (Senushkin et al., arXiv:2305.19000).",
+		Formula: "The mean of the gradients after they were made orthogonal and equally long, with the least change: w = √λ·V·diag(λₖ^−½)·Vᵀ·u with the eigenvalues λₖ of G above rank_eps·m·λ_max and λ the smallest of them, or by scale_mode (Senushkin et al., arXiv:2305.19000).",
 		Notes: []string{
 			"Assumes independent gradients. The smallest eigenvalue sets the length.",
 			"By examples uᵢ is the mass as a part of all; preference multiplies it. The authors' code sums: a preference of ones.",

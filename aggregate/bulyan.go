@@ -10,9 +10,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "bulyan",
-		Doc:     "selects m − 2f contributions by repeating krum, then averages each coordinate around their median",
+		Doc:     "selects m − 2f gradients by repeating krum, then averages each coordinate around their median",
 		Paper:   "El Mhamdi, Guerraoui and Rouault, The Hidden Vulnerability, ICML 2018, arXiv:1802.07927",
-		Formula: "Krum chooses m − 2f contributions, one after the other; then mean_around_median with m − 4f values (El Mhamdi, Guerraoui and Rouault, arXiv:1802.07927).",
+		Formula: "Krum chooses m − 2f gradients, one after the other; then mean_around_median with m − 4f values (El Mhamdi, Guerraoui and Rouault, arXiv:1802.07927).",
 		Notes: []string{
 			"Assumes m ≥ 4f + 3. The last to be chosen have one neighbour each, so that two of them always tie: the lowest rank is in.",
 			"By examples as in its two parts.",

@@ -10,17 +10,17 @@ import (
 func init() {
 	Register(Def{
 		Name:    "cagrad",
-		Doc:     "the vector near the mean whose smallest inner product with a contribution is largest",
+		Doc:     "the vector near the mean whose smallest inner product with a gradient is largest",
 		Paper:   "Liu et al., Conflict-Averse Gradient Descent, NeurIPS 2021, arXiv:2110.14048",
 		Formula: "The x within c·‖ḡ‖ of the mean ḡ that maximises the least gᵢ·x (Liu et al., arXiv:2110.14048, algorithm 1). With s = c·‖ḡ‖ and the w on the simplex that minimises wᵀ·G·b + s·√(wᵀ·G·w): b + s/√(wᵀ·G·w)·w, where b is 1/m each. rescale divides by 1 + c², as the authors' code does.",
 		Notes: []string{
 			"Assumes c below 1: then it still descends on the mean loss. c = 0 is the mean.",
-			"Not against long contributions, which shape the mean. It is 0 where they cancel to norm_eps of their size.",
+			"Not against long gradients, which shape the mean. It is 0 where they cancel to norm_eps of their size.",
 			"Differs: Finds the exact optimum, and divides by 1 + c² only with rescale; the authors' code always does.",
 		},
 		Hypers: []optim.Hyper{
 			{Name: "c", Default: 0.5, Max: 1e6, Doc: "how far from the mean, as a part of its norm; below 1 it descends on the mean loss"},
-			{Name: "norm_eps", Default: 1e-4, Max: 1, Doc: "stops where the contributions, of squared norms that sum to 1, cancel to less"},
+			{Name: "norm_eps", Default: 1e-4, Max: 1, Doc: "stops where the gradients, of squared norms that sum to 1, cancel to less"},
 			{Name: "rescale", Default: false, Doc: "divide by 1 + c²"},
 		},
 		New: func(v Values) (Solver, error) {

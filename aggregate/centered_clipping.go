@@ -11,9 +11,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "centered_clipping",
-		Doc:     "the previous aggregate, plus the mean of the contributions' clipped differences from it",
+		Doc:     "the previous aggregate, plus the mean of the gradients' clipped differences from it",
 		Paper:   "Karimireddy, He and Jaggi, ICML 2021, arXiv:2012.10333; byzfl aggregators.py",
-		Formula: "The last result v, moved by what contributions differ from it, each shortened to tau: v + Σ wᵢ·(gᵢ − v)·min(1, tau/‖gᵢ − v‖), L times (Karimireddy, He and Jaggi, arXiv:2012.10333).",
+		Formula: "The last result v, moved by the gradients' differences from it, each shortened to tau: v + Σ wᵢ·(gᵢ − v)·min(1, tau/‖gᵢ − v‖), L times (Karimireddy, He and Jaggi, arXiv:2012.10333).",
 		Notes: []string{
 			"Assumes gradients that change slowly, as running averages do, and a tau about as large as their noise.",
 			"By examples wᵢ is the mass as a part of all.",
@@ -21,7 +21,7 @@ func init() {
 		},
 		By: ByUniform,
 		Hypers: []optim.Hyper{
-			{Name: "tau", Default: 100.0, Max: math.Inf(1), Doc: "most that a contribution may differ"},
+			{Name: "tau", Default: 100.0, Max: math.Inf(1), Doc: "most that a gradient may differ"},
 			{Name: "L", Default: 1.0, Min: 1, Max: 1000, Doc: "how often the centre is moved"},
 		},
 		New32: newCenteredClipping[float32],

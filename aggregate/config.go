@@ -15,7 +15,7 @@ var configLengths = []string{"projection", "min", "max", "harmonic", "arithmetic
 func init() {
 	Register(Def{
 		Name:    "config",
-		Doc:     "the direction at the same angle to every contribution, which conflicts with none",
+		Doc:     "the direction at the same angle to every gradient, which conflicts with none",
 		Paper:   "Liu, Chu and Thuerey, ConFIG, ICLR 2025, arXiv:2408.11104",
 		Formula: aboutConfig.formula,
 		Notes:   aboutConfig.notes,
@@ -44,7 +44,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "config_pair",
-		Doc:     "config of exactly two contributions, from the parts of each that are orthogonal to the other",
+		Doc:     "config of exactly two gradients, from the parts of each that are orthogonal to the other",
 		Paper:   "Liu, Chu and Thuerey, ConFIG, ICLR 2025, arXiv:2408.11104",
 		Formula: aboutConfig.formula,
 		Notes:   aboutConfig.notes,
@@ -151,7 +151,7 @@ func configPair(k *Step) {
 
 // aboutConfig documents the rules config, config_pair and m_config.
 var aboutConfig = about{
-	"The direction x at the same angle to every contribution, x ∝ pinv(U)·u with the gᵢ at length 1 as rows of U, and as long as the sum of the projections on it (Liu, Chu and Thuerey, arXiv:2408.11104). length takes instead the sum of cosines times a mean of the norms. Eigenvalues up to 10⁻¹² of the largest count as 0; that decides what parallel and opposite gradients give. config_pair has the closed form for two ranks. m_config does it with a running average per rank, so that ranks may take turns, and scales as Adam does (algorithm 1): use it with sgd without momentum.",
+	"The direction x at the same angle to every gradient, x ∝ pinv(U)·u with the gᵢ at length 1 as rows of U, and as long as the sum of the projections on it (Liu, Chu and Thuerey, arXiv:2408.11104). length takes instead the sum of cosines times a mean of the norms. Eigenvalues up to 10⁻¹² of the largest count as 0; that decides what parallel and opposite gradients give. config_pair has the closed form for two ranks. m_config does it with a running average per rank, so that ranks may take turns, and scales as Adam does (algorithm 1): use it with sgd without momentum.",
 	[]string{
 		"Assumes fewer objectives than parameters, and that no loss is to be favoured for its scale. The length is that of a sum.",
 		"By examples uᵢ is the mass; preference multiplies it. The other two have none.",

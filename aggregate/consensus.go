@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "consensus",
-		Doc:     "a weighted mean in which contributions with a low loss weigh most",
+		Doc:     "a weighted mean in which gradients with a low loss weigh most",
 		Paper:   "Pinnau, Totzeck, Tse and Martin, A consensus-based model for global optimization, M3AS 2017, arXiv:1604.05648",
 		Formula: "Σ wᵢ·gᵢ/Σ wᵢ with wᵢ = exp(−alpha·lossᵢ).",
 		Notes: []string{

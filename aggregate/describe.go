@@ -10,7 +10,7 @@ import (
 func (s *Spec) Describe(ranks int) []string {
 	facts := []string{s.describeSolving()}
 	for _, p := range s.Passes {
-		what := [...]string{Own: "sums of its own", Norms: "the norm of each contribution", Dots: "the inner product of each pair of contributions", Distances: "the distance between each pair of contributions", Greatest: "the greatest element of each contribution"}[p.Sums]
+		what := [...]string{Own: "sums of its own", Norms: "the norm of each gradient", Dots: "the inner product of each pair of gradients", Distances: "the distance between each pair of gradients", Greatest: "the greatest element of each gradient"}[p.Sums]
 		over := "the model"
 		if p.ByTensor {
 			over = "each tensor"
@@ -20,7 +20,7 @@ func (s *Spec) Describe(ranks int) []string {
 	if s.Combines {
 		facts = append(facts, "aggregates each coordinate of each pushed tensor separately")
 	} else {
-		facts = append(facts, "gives each contribution one weight, for its gradient or delta and all else that it carries")
+		facts = append(facts, "gives each rank one weight, for its gradient or delta and all else that it pushes")
 	}
 	if s.Fixed {
 		fact := "adds 64-bit integers, so the order does not affect the sum"
@@ -66,8 +66,8 @@ func (s *Spec) describeState(ranks int) string {
 // String describes whether contributions can be accumulated as they arrive.
 func (f Fold) String() string {
 	return [...]string{
-		NoFold:     "no, all contributions of a step are kept until it closes",
-		FoldByMeta: "yes, each contribution can be added as it arrives",
-		FoldByNorm: "yes, each contribution can be added once its own norm is known",
+		NoFold:     "no, all gradients of a step are kept until it closes",
+		FoldByMeta: "yes, each gradient can be added as it arrives",
+		FoldByNorm: "yes, each gradient can be added once its own norm is known",
 	}[f]
 }

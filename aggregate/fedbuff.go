@@ -5,9 +5,9 @@ import "tributary/optim"
 func init() {
 	Register(Def{
 		Name:    "fedbuff",
-		Doc:     "a weighted mean in which stale contributions weigh less",
+		Doc:     "a weighted mean in which stale gradients weigh less",
 		Paper:   "Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation, AISTATS 2022, arXiv:2106.06639",
-		Formula: "Contributions that were computed on older parameters weigh less: Σ gᵢ/(1+sᵢ)^power/m for those that are sᵢ steps old (Nguyen et al., arXiv:2106.06639). Division is by their number, so that old ones move less, or with normalize: weight_sum by the sum of their weights. Losses are weighed likewise.",
+		Formula: "Gradients that were computed on older parameters weigh less: Σ gᵢ/(1+sᵢ)^power/m for those that are sᵢ steps old (Nguyen et al., arXiv:2106.06639). Division is by their number, so that old ones move less, or with normalize: weight_sum by the sum of their weights. Losses are weighed likewise.",
 		Notes: []string{
 			"Assumes steps that close without everybody (closing.late: count): else nothing is old.",
 			"By examples 1/m is the mass as a part of all.",
@@ -15,9 +15,9 @@ func init() {
 		},
 		By: ByUniform,
 		Hypers: []optim.Hyper{
-			{Name: "power", Default: 0.5, Max: 100, Doc: "a contribution s steps old weighs 1/(1+s)^power"},
+			{Name: "power", Default: 0.5, Max: 100, Doc: "a gradient s steps old weighs 1/(1+s)^power"},
 			{Name: "convention", Default: "paper", Choices: []string{"paper", "nvflare"}, Doc: "nvflare: it weighs 1/(1+(1+s)^power), and half if it is fresh"},
-			{Name: "normalize", Default: "k", Choices: []string{"k", "weight_sum"}, Doc: "divide by the number of contributions, so that old ones move less, or by the sum of their weights"},
+			{Name: "normalize", Default: "k", Choices: []string{"k", "weight_sum"}, Doc: "divide by the number of gradients, so that old ones move less, or by the sum of their weights"},
 		},
 		New: func(v Values) (Solver, error) {
 			add, bySum := 0.0, v.String("normalize") == "weight_sum"

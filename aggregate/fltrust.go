@@ -9,9 +9,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "fltrust",
-		Doc:     "the mean of the contributions, each scaled to the norm of a trusted rank's and weighted by its cosine similarity to it",
+		Doc:     "the mean of the gradients, each scaled to the norm of a trusted rank's and weighted by its cosine similarity to it",
 		Paper:   "Cao et al., FLTrust, NDSS 2021, arXiv:2012.13995",
-		Formula: "Each gᵢ weighs by max(0, cos(gᵢ, g₀)) and is made as long as g₀, the vector of a trusted rank (Cao et al., arXiv:2012.13995). If nobody is trusted, a step changes nothing.",
+		Formula: "Each gᵢ weighs by max(0, cos(gᵢ, g₀)) and is made as long as g₀, the vector of a trusted rank (Cao et al., arXiv:2012.13995). If all weights are 0, a step changes nothing.",
 		Notes: []string{
 			"Assumes that the rank named in trusted has a small but clean sample of the data. Any number of others may be wrong.",
 			"By examples trust is multiplied by mass.",

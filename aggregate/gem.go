@@ -112,7 +112,7 @@ func gem(k *Step, replay, strength, ridge float64) {
 var aboutGem = about{
 	"The mean g of the ranks that contribute is projected so that it harms no *memory* rank: g + Σ vₖ·mₖ, v = argmin ‖g + Σ vₖ·mₖ‖² with v ≥ 0, plus strength on each v (the same paper). a_gem has one memory m and a closed form: g − min(0, g·m)/(m·m)·m (Chaudhry et al., arXiv:1812.00420, equation 11). With replay, (1 − replay)·g + replay·(the mean of the memories) is projected in place of g (Two Complementary Perspectives to Continual Learning; TimmHess/TwoComplementaryPerspectivesCL).",
 	[]string{
-		"Assumes that the ranks named in memory take gradients on examples of earlier tasks. They are no contributions.",
+		"Assumes that the ranks named in memory take gradients on examples of earlier tasks. These only constrain the result.",
 		"By examples g is the mean by mass.",
 		"Not against forgetting what the memory ranks have no examples of.",
 		"Differs (gem): strength is added to the weights of memories, as the paper says; the authors' code bounds them from below by it.",

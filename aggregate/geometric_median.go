@@ -10,9 +10,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "geometric_median",
-		Doc:     "the point of least summed distance to the contributions",
+		Doc:     "the point of least summed distance to the gradients",
 		Paper:   "Pillutla, Kakade and Harchaoui, Robust Aggregation for Federated Learning, IEEE TSP 2022, arXiv:1912.13445",
-		Formula: "The point of least Σ ‖gᵢ − z‖, by iterations of Weiszfeld's method from 0, with distances below nu counted as that (Pillutla, Kakade and Harchaoui, arXiv:1912.13445). z stays a combination of the contributions, so no iteration moves a vector.",
+		Formula: "The point of least Σ ‖gᵢ − z‖, by iterations of Weiszfeld's method from 0, with distances below nu counted as that (Pillutla, Kakade and Harchaoui, arXiv:1912.13445). z stays a combination of the gradients, so no iteration moves a vector.",
 		Notes: []string{
 			"Assumes a majority of honest mass, and nu well below the distances between honest ranks.",
 			"By examples the distance to gᵢ counts by its mass.",

@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "imtl_g",
-		Doc:     "the combination with an equal projection onto every contribution",
+		Doc:     "the combination with an equal projection onto every gradient",
 		Paper:   "Liu et al., Towards Impartial Multi-task Learning, ICLR 2021",
 		Formula: "The combination that is equally long along every gᵢ: G·v = ‖gᵢ‖, w = v/Σv (Liu et al., ICLR 2021, with a pseudo-inverse).",
 		Notes: []string{

@@ -17,7 +17,7 @@ var krumVariant = optim.Hyper{Name: "variant", Default: "paper", Choices: krumVa
 func init() {
 	Register(Def{
 		Name:    "krum",
-		Doc:     "the one contribution that is nearest to its neighbours",
+		Doc:     "the one gradient that is nearest to its neighbours",
 		Paper:   "Blanchard et al., Machine Learning with Adversaries, NeurIPS 2017, arXiv:1703.02757",
 		Formula: aboutKrum.formula,
 		Notes:   aboutKrum.notes,
@@ -30,7 +30,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "multi_krum",
-		Doc:     "the mean of the contributions that are nearest to their neighbours",
+		Doc:     "the mean of the gradients that are nearest to their neighbours",
 		Paper:   "Blanchard et al., Machine Learning with Adversaries, NeurIPS 2017, arXiv:1703.02757",
 		Formula: aboutKrum.formula,
 		Notes:   aboutKrum.notes,
@@ -94,11 +94,11 @@ func krumScores(k *Step, d solve.Matrix, f int, variant string) []float64 {
 
 // aboutKrum documents the rules krum and multi_krum.
 var aboutKrum = about{
-	"The contribution with the least sum of squared distances to its m − f − 2 nearest others, or the mean of the keep best (Blanchard et al., arXiv:1703.02757). variant has the scores of two public libraries that differ: byzfl (mean over m − f − 1) and torchjd (distances, not squared).",
+	"The gradient with the least sum of squared distances to its m − f − 2 nearest others, or the mean of the keep best (Blanchard et al., arXiv:1703.02757). variant has the scores of two public libraries that differ: byzfl (mean over m − f − 1) and torchjd (distances, not squared).",
 	[]string{
 		"Assumes m ≥ 2f + 3 and honest ranks with like data.",
 		"By examples neighbours count by mass, until they have that of m − f − 2 average ones, the last in part; what is kept is averaged by mass.",
-		"Not against errors that are small in every coordinate and point the same way: it takes a neighbour's word. One contribution is also a noisy one.",
-		"Differs (krum): With fewer contributions than f needs, one neighbour counts at least.",
+		"Not against errors that are small in every coordinate and point the same way: it takes a neighbour's word. One gradient is also a noisy one.",
+		"Differs (krum): With fewer gradients than f needs, one neighbour counts at least.",
 	},
 }

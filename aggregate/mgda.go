@@ -5,7 +5,7 @@ import "tributary/optim"
 func init() {
 	Register(Def{
 		Name:    "mgda",
-		Doc:     "the minimum-norm vector in the convex hull of the contributions, by Frank-Wolfe: a common descent direction",
+		Doc:     "the minimum-norm vector in the convex hull of the gradients, by Frank-Wolfe: a common descent direction",
 		Paper:   "Désidéri, C. R. Acad. Sci. 2012; Sener and Koltun, NeurIPS 2018, arXiv:1810.04650; TorchJD _mgda.py",
 		Formula: aboutMgda.formula,
 		Notes:   aboutMgda.notes,
@@ -68,9 +68,9 @@ func (r *mgda) Solve(k *Step) {
 
 // aboutMgda documents the rules mgda and min_norm.
 var aboutMgda = about{
-	"The shortest vector in the convex hull of the contributions, min ‖Σ αᵢ·gᵢ‖ with α ≥ 0 and Σα = 1 (Désidéri, 2012; Sener and Koltun, arXiv:1810.04650, algorithm 2). mgda searches it by Frank-Wolfe and stops early, as its reference does; min_norm finds it exactly (Wolfe, 1976).",
+	"The shortest vector in the convex hull of the gradients, min ‖Σ αᵢ·gᵢ‖ with α ≥ 0 and Σα = 1 (Désidéri, 2012; Sener and Koltun, arXiv:1810.04650, algorithm 2). mgda searches it by Frank-Wolfe and stops early, as its reference does; min_norm finds it exactly (Wolfe, 1976).",
 	[]string{
 		"Assumes gradients of one scale. It becomes 0 exactly where no direction serves all: a Pareto-stationary point.",
-		"Not against contributions that are short for no good reason: the shortest decides. Progress is slow where they conflict.",
+		"Not against gradients that are short for no good reason: the shortest decides. Progress is slow where they conflict.",
 	},
 }

@@ -5,7 +5,7 @@ import "tributary/aggregate/solve"
 func init() {
 	Register(Def{
 		Name:    "min_norm",
-		Doc:     "the shortest vector in the convex hull of the contributions, computed exactly where mgda approximates it",
+		Doc:     "the shortest vector in the convex hull of the gradients, computed exactly where mgda approximates it",
 		Paper:   "Désidéri, C. R. Acad. Sci. 2012; Wolfe, Mathematical Programming 11, 1976",
 		Formula: aboutMgda.formula,
 		Notes:   aboutMgda.notes,

@@ -8,18 +8,18 @@ import (
 func init() {
 	Register(Def{
 		Name:    "monna",
-		Doc:     "the mean of a trusted rank's contribution and those nearest to it, all but f",
+		Doc:     "the mean of a trusted rank's gradient and those nearest to it, all but f",
 		Paper:   "Farhadkhani et al., Robust Collaborative Learning with Linear Gradient Overhead, ICML 2023, arXiv:2209.10931",
-		Formula: "The mean of a trusted rank's contribution and the m − f − 1 nearest to it (Farhadkhani et al., arXiv:2209.10931).",
+		Formula: "The mean of a trusted rank's gradient and the m − f − 1 nearest to it (Farhadkhani et al., arXiv:2209.10931).",
 		Notes: []string{
-			"Assumes that the rank named in trusted is honest. It is a contribution, and a step waits for it.",
+			"Assumes that the rank named in trusted is honest. Its gradient enters the mean, and a step waits for it.",
 			"By examples as nnm; the trusted one weighs as an average one.",
 			"Not against a trusted rank with unusual data, which then chooses its like.",
 		},
 		By: ByUniform,
 		Hypers: []optim.Hyper{
 			faulty(1),
-			{Name: "trusted", Default: 0.0, Max: 1e9, Doc: "the rank that is trusted; it counts as a contribution"},
+			{Name: "trusted", Default: 0.0, Max: 1e9, Doc: "the rank that is trusted; its gradient enters the mean"},
 		},
 		New: func(v Values) (Solver, error) {
 			f, err := v.tolerated("monna", func(f int) int { return 2*f + 1 })

@@ -12,18 +12,18 @@ import (
 func init() {
 	Register(Def{
 		Name:    "nnm",
-		Doc:     "nearest-neighbour mixing before another rule: each contribution becomes the mean of the m − f nearest to it, itself included",
+		Doc:     "nearest-neighbour mixing before another rule: each gradient becomes the mean of the m − f nearest to it, itself included",
 		Paper:   "Allouah et al., Fixing by Mixing, AISTATS 2023, arXiv:2302.01772",
-		Formula: "Before another rule, with its hyper, each contribution becomes the mean of the m − f nearest to it, itself included (Allouah et al., arXiv:2302.01772). The sums that the rule behind it needs follow from those of the contributions.",
+		Formula: "Before another rule, with its hyper, each gradient becomes the mean of the m − f nearest to it, itself included (Allouah et al., arXiv:2302.01772). The sums that the rule behind it needs follow from those of the gradients.",
 		Notes: []string{
 			"Assumes m ≥ 2f + 1. It makes robust rules work on ranks with different data.",
 			"By examples neighbours count by mass, until they have that of m − f average ones, the last in part.",
-			"Not against what the rule behind it does not stand against.",
+			"Not against what defeats the aggregation rule behind it.",
 		},
 		By: ByUniform,
 		Hypers: []optim.Hyper{
 			faulty(1),
-			{Name: "rule", Default: "median", Doc: "the rule that combines what was mixed"},
+			{Name: "rule", Default: "median", Doc: "the aggregation rule that combines the mixed gradients"},
 			{Name: "hyper", Default: optim.Settings{}, Doc: "hyper-parameters of that rule"},
 		},
 		New32: newNNM[float32],
@@ -67,7 +67,7 @@ func newNNM[T optim.Float](v Values) (Rule[T], error) {
 	r := &nnm[T]{rule: rule, f: f, inner: *rule.Spec()}
 	for _, p := range r.inner.Passes {
 		if p.Sums == Own || p.Sums == Greatest {
-			return nil, &optim.HyperError{Rule: "nnm", Name: "rule", Text: "nnm: rule: " + c.Rule + " needs sums that cannot be had of mixed contributions"}
+			return nil, &optim.HyperError{Rule: "nnm", Name: "rule", Text: "nnm: rule: " + c.Rule + " needs sums that cannot be had of mixed gradients"}
 		}
 	}
 	r.spec = r.inner

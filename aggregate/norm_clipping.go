@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "norm_clipping",
-		Doc:     "the mean of the contributions, each clipped to a given norm",
+		Doc:     "the mean of the gradients, each clipped to a given norm",
 		Paper:   "Sun et al., Can You Really Backdoor Federated Learning?, 2019, arXiv:1911.07963",
 		Formula: aboutNormClipping.formula,
 		Notes:   aboutNormClipping.notes,
@@ -25,7 +25,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "arc",
-		Doc:     "the mean after the 2f·(m−f)/m largest contributions are clipped to the next largest norm",
+		Doc:     "the mean after the 2f·(m−f)/m largest gradients are clipped to the next largest norm",
 		Paper:   "Allouah et al., Adaptive Gradient Clipping for Robust Federated Learning, ICLR 2025, arXiv:2405.14432",
 		Formula: aboutNormClipping.formula,
 		Notes:   aboutNormClipping.notes,
@@ -60,7 +60,7 @@ func clipMean(k *Step, c float64) {
 
 // aboutNormClipping documents the rules norm_clipping and arc.
 var aboutNormClipping = about{
-	"The mean, with contributions longer than c shortened to it (Sun et al., arXiv:1911.07963). arc finds c: the 2f·(m − f)/m longest are shortened to the norm of the next (Allouah et al., arXiv:2405.14432).",
+	"The mean, with gradients longer than c shortened to it (Sun et al., arXiv:1911.07963). arc finds c: the 2f·(m − f)/m longest are shortened to the norm of the next (Allouah et al., arXiv:2405.14432).",
 	[]string{
 		"Assumes that what is wrong is long.",
 		"By examples a mean by mass; norms are compared without it.",

@@ -52,7 +52,8 @@ func TestPage(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("# Aggregation rules\n\nAll values of `aggregate.rule`, as `tributary rules --aggregate NAME` explains them. [How to choose](../aggregation.md).\n\n" +
 		"Most aggregation rules only compute a weight for each gradient. Every shard sends sums over its part of the model to one\n" +
-		"solver, which returns the weights. The table is for 8 ranks and default hyper-parameters:\n\n" +
+		"solver, which returns the weights. In a federated job, the updates of the clients take the place of the gradients.\n" +
+		"The table is for 8 ranks and default hyper-parameters:\n\n" +
 		"* *Class* says what the weights are computed from. GRAM is the products or distances of all pairs, and GRAM+k adds k\n" +
 		"  more vectors. DIAG is the norms, and LOSS the losses. COORD needs nothing beyond each coordinate, as a median does.\n" +
 		"* *Up* is the bytes to the solver per block, and *down* the bytes from the solver to each other shard.\n" +

@@ -11,9 +11,9 @@ import (
 func init() {
 	Register(Def{
 		Name:    "paretoda",
-		Doc:     "the weighted mean that agrees best with a validation rank's gradient, constrained by the contributions that conflict with that gradient",
+		Doc:     "the weighted mean that agrees best with a validation rank's gradient, constrained by the gradients that conflict with it",
 		Paper:   "Lv et al., Pareto Domain Adaptation, NeurIPS 2021, arXiv:2112.04137",
-		Formula: "The mean with weights on the simplex that goes most along the gradient of a validation loss and does not harm the contributions that work against it, by a linear program. Once that loss is below eps, the contributions come first (Lv et al., arXiv:2112.04137). The authors multiply by m.",
+		Formula: "The mean with weights on the simplex that goes most along the gradient of a validation loss and does not harm the gradients that work against it, by a linear program. Once that loss is below eps, the other ranks come first (Lv et al., arXiv:2112.04137). The authors multiply by m.",
 		Notes: []string{
 			"Assumes that the rank named in validation has examples of the domain that counts. If nothing satisfies all conditions it is the mean.",
 			"Not against a validation rank with few or wrong examples. A program has corners: weights jump.",
@@ -21,7 +21,7 @@ func init() {
 		},
 		Hypers: []optim.Hyper{
 			{Name: "validation", Default: 0.0, Max: 1e9, Doc: "the rank that takes the gradient of the validation loss"},
-			{Name: "eps", Default: 1e-3, Max: math.Inf(1), Doc: "below this validation loss the contributions are served, and validation no more than not harmed"},
+			{Name: "eps", Default: 1e-3, Max: math.Inf(1), Doc: "below this validation loss the other ranks come first, and the step only must not raise that loss"},
 		},
 		New: func(v Values) (Solver, error) {
 			validation, err := v.rank("paretoda", "validation")

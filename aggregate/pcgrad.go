@@ -5,7 +5,7 @@ import "tributary/aggregate/solve"
 func init() {
 	Register(Def{
 		Name:    "pcgrad",
-		Doc:     "the sum of the contributions, each after its conflicts with the others are projected out in random order",
+		Doc:     "the sum of the gradients, each after its conflicts with the others are projected out in random order",
 		Paper:   "Yu et al., Gradient Surgery, NeurIPS 2020, arXiv:2001.06782",
 		Formula: "From each gᵢ, what points against the others is taken away, gᵢ ← gᵢ − (gᵢ·gⱼ)/(gⱼ·gⱼ)·gⱼ where gᵢ·gⱼ < 0, one after the other in an order drawn per step; the result is their sum (Yu et al., arXiv:2001.06782, algorithm 1).",
 		Notes: []string{

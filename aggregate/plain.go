@@ -24,7 +24,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "constant",
-		Doc:     "each contribution times a fixed weight",
+		Doc:     "each gradient times a fixed weight",
 		Formula: aboutSum.formula,
 		Notes:   aboutSum.notes,
 		Hypers:  []optim.Hyper{{Name: "weights", Default: optim.List(nil), Min: math.Inf(-1), Max: math.Inf(1), Doc: "one per rank; empty: 1 each"}},

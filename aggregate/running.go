@@ -14,7 +14,7 @@ import (
 
 // ErrScale is returned if the contributions of a step need a coarser scale than the one at which a [Running] adds them.
 // [Runner.Step] can still combine them.
-var ErrScale = errors.New("the contributions do not fit the scale of the running sums")
+var ErrScale = errors.New("the gradients do not fit the scale of the running sums")
 
 // Running adds the contributions of a step as they arrive, so that the caller need not keep them. The sums are exact, so
 // the result is bitwise identical to that of [Runner.Step] for any order of arrival. Only the values of buffers are kept

@@ -139,7 +139,7 @@ func (k *Step) meanOf(part []float64) {
 
 // faulty is the hyper-parameter of robust rules.
 func faulty(def float64) optim.Hyper {
-	return optim.Hyper{Name: "f", Default: def, Max: 1e6, Doc: "contributions that may be anything at all"}
+	return optim.Hyper{Name: "f", Default: def, Max: 1e6, Doc: "gradients that may be anything at all"}
 }
 
 // count is a whole number among the hyper-parameters.

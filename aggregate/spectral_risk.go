@@ -13,7 +13,7 @@ import (
 var spectral = []optim.Hyper{
 	{Name: "risk", Default: "cvar", Choices: []string{"cvar", "extremile", "esrm", "mean"},
 		Doc: "of the losses: the mean of the worst, the expected worst of several draws, or weights that grow exponentially"},
-	{Name: "tail", Default: 0.5, Min: 1e-9, Max: 1, Doc: "cvar: the part of the contributions that counts"},
+	{Name: "tail", Default: 0.5, Min: 1e-9, Max: 1, Doc: "cvar: the part of the gradients that counts"},
 	{Name: "draws", Default: 2.0, Min: 1, Max: 1e6, Doc: "extremile: of how many draws the worst is expected"},
 	{Name: "rho", Default: 2.0, Min: 1e-9, Max: 500, Doc: "esrm: how fast weights grow with the rank of the loss"},
 	{Name: "shift_cost", Default: 0.0, Max: math.Inf(1), Doc: "cost of weights other than 1/m: above 0 they follow the losses without jumps"},

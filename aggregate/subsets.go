@@ -12,7 +12,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "mda",
-		Doc:     "the mean of the m − f contributions with the smallest diameter",
+		Doc:     "the mean of the m − f gradients with the smallest diameter",
 		Paper:   "Rousseeuw, 1985; El Mhamdi et al., Distributed Momentum for Byzantine-resilient SGD, ICLR 2021, arXiv:2003.00010",
 		Formula: aboutMda.formula,
 		Notes:   aboutMda.notes,
@@ -35,7 +35,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "smea",
-		Doc:     "the mean of the m − f contributions whose covariance has the smallest top eigenvalue",
+		Doc:     "the mean of the m − f gradients whose covariance has the smallest top eigenvalue",
 		Paper:   "Allouah et al., On the Privacy-Robustness-Utility Trilemma, ICML 2023, arXiv:2302.04787",
 		Formula: aboutMda.formula,
 		Notes:   aboutMda.notes,
@@ -71,7 +71,7 @@ func (v Values) subsets(rule string, most float64) (int, error) {
 	}
 	if ways > most {
 		return f, &optim.HyperError{Rule: rule, Name: "f", Text: fmt.Sprintf(
-			"%s with f = %d of %d ranks would compare %.0f subsets in every step, at most %.0f are allowed: take another rule, such as multi_krum", rule, f, v.Ranks, ways, most)}
+			"%s with f = %d of %d ranks would compare %.0f subsets in every step, at most %.0f are allowed: take another aggregation rule, such as multi_krum", rule, f, v.Ranks, ways, most)}
 	}
 	return f, nil
 }
@@ -131,7 +131,7 @@ func topVariance(d solve.Matrix, set []int, enough float64) float64 {
 
 // aboutMda documents the rules mda and smea.
 var aboutMda = about{
-	"The mean of the m − f contributions that lie closest together: with the least distance between the two furthest (mda; Rousseeuw, 1985), or the least variance in the direction of the greatest (smea; Allouah et al., arXiv:2302.04787). The first in rank order of equals.",
+	"The mean of the m − f gradients that lie closest together: with the least distance between the two furthest (mda; Rousseeuw, 1985), or the least variance in the direction of the greatest (smea; Allouah et al., arXiv:2302.04787). The first in rank order of equals.",
 	[]string{
 		"Assumes m ≥ 2f + 1 and few ranks: all ways to leave out f are compared, and too many are refused.",
 		"By examples subsets are chosen without it; the mean inside is by mass.",

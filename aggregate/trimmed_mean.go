@@ -15,12 +15,12 @@ func init() {
 		Formula: "The mean of every coordinate without its f greatest and f least values, or without a fraction on each side (the same paper, definition 2).",
 		Notes: []string{
 			"Assumes m ≥ 2f + 1.",
-			"By examples the mass of f average contributions goes on each side, the last one in part; the rest weighs by mass.",
+			"By examples the mass of f average gradients goes on each side, the last one in part; the rest weighs by mass.",
 			"Not against errors within the range of honest values.",
 		},
 		By: ByUniform,
 		Hypers: []optim.Hyper{
-			{Name: "f", Default: 1.0, Max: 1e6, Doc: "values to leave out on each side: as many contributions may be anything at all"},
+			{Name: "f", Default: 1.0, Max: 1e6, Doc: "values to leave out on each side: as many gradients may be anything at all"},
 			{Name: "fraction", Default: 0.0, Max: 0.5, Doc: "if above 0: leave out this part of them, rounded down, instead of f"},
 		},
 		New32: newTrimmedMean[float32],

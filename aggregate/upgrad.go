@@ -8,13 +8,13 @@ import (
 func init() {
 	Register(Def{
 		Name:    "upgrad",
-		Doc:     "the mean of the contributions, each projected so that it conflicts with no other",
+		Doc:     "the mean of the gradients, each projected so that it conflicts with no other",
 		Paper:   "Quinton and Rey, Jacobian Descent, arXiv:2406.16232",
-		Formula: "Each gᵢ is projected to the vectors that harm nobody, {x: J·x ≥ 0}; the result is their mean (Quinton and Rey, arXiv:2406.16232). With M = G/tr(G) + reg_eps·1, w = Σ argmin vᵀ·M·v with v ≥ uᵢ·eᵢ. Below a trace of norm_eps it is the mean.",
+		Formula: "Each gᵢ is projected to the vectors that raise no loss, {x: J·x ≥ 0}; the result is their mean (Quinton and Rey, arXiv:2406.16232). With M = G/tr(G) + reg_eps·1, w = Σ argmin vᵀ·M·v with v ≥ uᵢ·eᵢ. Below a trace of norm_eps it is the mean.",
 		Notes: []string{
-			"Assumes gradients of losses that are all to fall. No contribution loses by a step but what the ridge lets it: gᵢ·x ≥ −reg_eps·tr(G)·wᵢ.",
+			"Assumes gradients of losses that are all to fall. A step raises no loss by more than the ridge allows: gᵢ·x ≥ −reg_eps·tr(G)·wᵢ.",
 			"By examples uᵢ is the mass as a part of all, instead of 1/m; preference multiplies it.",
-			"Not against a hostile rank: everyone has a veto. Weights can be large where contributions nearly cancel.",
+			"Not against a hostile rank: everyone has a veto. Weights can be large where gradients nearly cancel.",
 			"Differs: Ridge and threshold are those of TorchJD, without which results differ visibly.",
 		},
 		By:     ByUniform,
@@ -35,7 +35,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "dualproj",
-		Doc:     "the mean of the contributions, projected so that it conflicts with none of them",
+		Doc:     "the mean of the gradients, projected so that it conflicts with none of them",
 		Paper:   "Lopez-Paz and Ranzato, Gradient Episodic Memory, NeurIPS 2017, arXiv:1706.08840",
 		Formula: "The mean itself is projected, once: w = argmin vᵀ·M·v with v ≥ u (Lopez-Paz and Ranzato, arXiv:1706.08840, equation 11). M and u are those of upgrad.",
 		Notes: []string{
@@ -57,7 +57,7 @@ func init() {
 }
 
 var (
-	normEps = optim.Hyper{Name: "norm_eps", Default: 1e-4, Max: 1, Doc: "contributions count as zero if the sum of their squared norms is below"}
+	normEps = optim.Hyper{Name: "norm_eps", Default: 1e-4, Max: 1, Doc: "gradients count as zero if the sum of their squared norms is below"}
 	regEps  = optim.Hyper{Name: "reg_eps", Default: 1e-4, Min: 1e-9, Max: 1, Doc: "ridge on the Gram matrix of trace 1"}
 )
 

@@ -16,7 +16,7 @@ func init() {
 
     c = Σ w_i·x_i/Σ w_i   with w_i = exp(−alpha·f_i)
 
-and x − c is the estimate: with sgd and rate 1 the parameters become the consensus. By default (hopping) the particles are x + sigma·z, drawn anew in each step; sigma is multiplied by decay every decay_every steps.
+and x − c is the estimate: with sgd and rate 1 the parameters become the consensus. By default (hopping) the particles are x + sigma·z, drawn again in each step; sigma is multiplied by decay every decay_every steps.
 
 With batch above 0 they stay, as a state of the rank, and move. In each step they are cut at random into groups of batch particles; with a group's consensus c and D = x_i − c, its particles, or with everybody: true all, go to
 
@@ -32,7 +32,7 @@ If c stands still, all get sigma·sqrt(dt)·z more. cooling divides sigma by log
 		Hypers: append(drawn("particles", 16, "random points of each rank"),
 			number("alpha", 50, 0, 1e15, "how much the better ones weigh"), number("sigma", 0.05, 0, inf, "how far they are away"),
 			optim.Hyper{Name: "decay_every", Default: 0, Min: 0, Max: 1 << 30, Doc: "steps between two decays of sigma; 0: none"}, number("decay", 0.98, 0, 1, "its factor"),
-			optim.Hyper{Name: "batch", Default: 0, Min: 0, Max: MaxVectors, Doc: "particles of a group that stays from step to step; 0: they are drawn anew"},
+			optim.Hyper{Name: "batch", Default: 0, Min: 0, Max: MaxVectors, Doc: "particles of a group that stays from step to step; 0: they are drawn again"},
 			optim.Hyper{Name: "everybody", Default: false, Doc: "move all particles for each group, not only its own"}, optim.Hyper{Name: "isotropic", Default: false, Doc: "noise by the distance, the same for all parameters"},
 			number("lambda", 1, 0, inf, "drift towards the consensus"), number("dt", 0.1, 0, inf, "length of a step in time"),
 			optim.Hyper{Name: "cooling", Default: false, Doc: "less noise and more weight for the best with every epoch"}, optim.Hyper{Name: "reduction", Default: false, Doc: "remove particles as they come close"},

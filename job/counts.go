@@ -61,7 +61,7 @@ func (r *Record) CountWarnings() (all []string) {
 		warn("aggregate.clip", "use optimizer.clip, or push the counts divided by a large constant")
 	}
 	if s.IsPrivate() {
-		warn("privacy.clip", "scale the counts down, or leave that rule out")
+		warn("privacy.clip", "scale the counts down, or leave that optimizer out")
 	}
 	return all
 }

@@ -166,7 +166,7 @@ func (e Embedding) check(c *checker, path string) {
 	const sparseRules = "want adagrad, adam_lazy, ftrl, or sgd without momentum"
 	switch rule, _, err := e.newRule(); {
 	case errors.Is(err, optim.ErrUnknownRule):
-		c.bad(path+".rule", "there is no rule %.40q: %s", e.Rule, sparseRules)
+		c.bad(path+".rule", "there is no optimizer %.40q: %s", e.Rule, sparseRules)
 	case err != nil:
 		c.errors(path+".hyper", err)
 	case !table.Supports(rule.Spec()):
@@ -200,16 +200,16 @@ func (s *Spec) tablesConflict(rule optim.Rule[float32]) (path, why string) {
 		return "closing.late", "count needs old versions, but embeddings do not keep their old rows: want drop"
 	}
 	if agg, err := s.NewAggregate(); err == nil && !agg.Spec().Sparse() {
-		return "aggregate", "this aggregation needs all elements from every rank, but ranks push only some rows of embeddings: want the rule mean, without clip"
+		return "aggregate", "this aggregation needs all elements from every rank, but ranks push only some rows of embeddings: want the aggregation rule mean, without clip"
 	}
 	if rule == nil {
 		return "", ""
 	}
 	switch r := rule.Spec(); {
 	case r.Eval != "" || r.Beside != "":
-		return "optimizer.rule", r.Name + " evaluates a second copy of the parameters, but the rows of embeddings have none: want another rule, such as adamw"
+		return "optimizer.rule", r.Name + " evaluates a second copy of the parameters, but the rows of embeddings have none: want another optimizer, such as adamw"
 	case len(r.Phases) > 1 || r.Perturb != nil || r.Compete != optim.Competition{} || !slices.Equal(r.AllRoles(), []optim.Role{optim.Grad}):
-		return "optimizer.rule", r.Name + " needs more than the gradient at the parameters, " + oneGradient + ": want another rule, such as adamw"
+		return "optimizer.rule", r.Name + " needs more than the gradient at the parameters, " + oneGradient + ": want another optimizer, such as adamw"
 	}
 	return "", ""
 }

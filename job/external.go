@@ -10,7 +10,7 @@ func (s *Spec) checkExternal(c *checker) {
 		return
 	}
 	if !s.OwnWorkers() {
-		c.bad("optimizer.rule", "external needs the optimizer of a script that calls tributary.wrap: want another rule for a built-in model")
+		c.bad("optimizer.rule", "external needs the optimizer of a script that calls tributary.wrap: want another optimizer for a built-in model")
 		return
 	}
 	const (

@@ -79,9 +79,9 @@ func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 	case (p.Game || r.Game) && s.Closing.Late == LateCounts:
 		c.bad("closing.late", "all players of a game must move from the same version: want drop")
 	case r.Compete != optim.Competition{} && p.Rival == "" && !s.OwnWorkers():
-		c.bad("optimizer.rule", "%s needs a player that maximises, and this job has no parameters of one: want an objective such as saddle or dann, or another rule", r.Name)
+		c.bad("optimizer.rule", "%s needs a player that maximises, and this job has no parameters of one: want an objective such as saddle or dann, or another optimizer", r.Name)
 	case p.Game && r.NeedsLoss:
-		c.bad("optimizer.rule", "%s chooses its step by the loss, and a game has none: want another rule, such as extragradient", r.Name)
+		c.bad("optimizer.rule", "%s chooses its step by the loss, and a game has none: want another optimizer, such as extragradient", r.Name)
 	}
 }
 

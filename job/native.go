@@ -45,7 +45,7 @@ func (s *Spec) WhyNotNative() string {
 	}
 	r := rule.Spec()
 	if r.Perturb != nil || r.Compete != (optim.Competition{}) || !slices.Equal(r.AllRoles(), []optim.Role{optim.Grad}) {
-		return "the rule " + r.Name + computes
+		return "the optimizer " + r.Name + computes
 	}
 	return ""
 }

@@ -19,7 +19,7 @@ func init() {
 
     −exp(x), or −((1 + λx)₊)^(1/λ)
 
-from floor on, in ascending order the least for the least margin, and over s where s > 1. λ begins with lambda and is drawn anew from −1 to 1 every
+from floor on, in ascending order the least for the least margin, and over s where s > 1. λ begins with lambda and is drawn again from −1 to 1 every
 period epochs.`,
 		Notes: []string{
 			"Its value is no loss: cross-entropy is reported.",

@@ -36,7 +36,7 @@ func init() {
 	})
 	Register(Def{
 		Name:  "cdan",
-		Doc:   "domain-adversarial training whose discriminator also sees the predicted class; with the rule sam it is SDAT",
+		Doc:   "domain-adversarial training whose discriminator also sees the predicted class; with the optimizer sam it is SDAT",
 		Paper: "Long et al., NeurIPS 2018, arXiv:1705.10667; Rangwani et al., ICML 2022, arXiv:2206.08213; val-iisc/SDAT examples/cdan_mcc_sdat.py",
 		Formula: `As dann, with a discriminator of one hidden layer on the outer product of the probabilities p (constant) and f:
 

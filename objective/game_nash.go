@@ -23,7 +23,7 @@ func init() {
 
 which is unbiased, and so is the mean of its gradient over ranks. The gradient is that of the sum over players.`,
 		Notes: []string{
-			"The strategies are objective.player1, … and need the rule exp_gradient or optimizer.project: simplex (the authors' is simplex 0.001).",
+			"The strategies are objective.player1, … and need the optimizer exp_gradient or optimizer.project: simplex (the authors' is simplex 0.001).",
 			"The loss is 0 only at equilibria that use every action. A temperature makes all so, and leaves an exploitability of its order.",
 		},
 		Hypers: []optim.Hyper{

@@ -20,7 +20,7 @@ where t is a network of one ReLU layer.`,
 		Notes: []string{
 			"A job searches one place: the width of one more ReLU layer behind the model. The last of times is that of all its units, each before that of half as many. With so few choices t is e·times, and nothing is fitted.",
 			"Weights learn from every other example of a batch and alpha from the rest; the paper keeps a validation set.",
-			"The width with the greatest objective.alpha is evaluated and predicts. The paper trains its choice anew; here the weights of each width learn from its own loss and not from that of the mixture.",
+			"The width with the greatest objective.alpha is evaluated and predicts. The paper trains its choice again from the start; here the weights of each width learn from its own loss and not from that of the mixture.",
 			"Workers in Go search networks of their own. Columns beside the scores: alpha, and w1, b1, w2 and b2 of t; with fit encodings and times, and no scores.",
 		},
 		Hypers: []optim.Hyper{number("lambda", 0.03, 0, inf, "weight of the time"), {Name: "fit", Default: false, Doc: "the loss of t itself, for workers in Go"},

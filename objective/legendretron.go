@@ -20,7 +20,7 @@ func init() {
 
 With several blocks, x passes through the gradient of each block's own F in turn.`,
 		Notes: []string{
-			"The network's tensors are objective.*; optimizer.groups gives them a rule. Evaluation and tributary predict take their probabilities.",
+			"The network's tensors are objective.*; optimizer.groups gives them an optimizer. Evaluation and tributary predict take their probabilities.",
 			"On the built-in digits it is no better than cross-entropy; the paper's gains are on more than ten classes.",
 			"How the network's layers are scaled follows from rank 0's first batch, once, when the job is submitted.",
 			"The paper's weight decay of 0.001 is the optimizer's.",

@@ -18,7 +18,7 @@ func init() {
 
     p = min(1, initial_p + (1 − initial_p)·(t − 1)/over)
 
-and again from the draw if none were trained. A pair that rests adds nothing to its weight, and neither its parameters nor its slots change. All others, and tensors that are no adapters, take the step of the base rule. What is evaluated and served has all adapters.`,
+and again from the draw if none were trained. A pair that rests adds nothing to its weight, and neither its parameters nor its slots change. All others, and tensors that are no adapters, take the step of the base optimizer. What is evaluated and served has all adapters.`,
 		Differs: []string{
 			"The optimizer does not know how long the job is: over stands for three quarters of its updates.",
 			"Each weight's pair is drawn by itself. In the reference those of one layer can rest together.",

@@ -15,7 +15,7 @@ func init() {
 
     bᵢ ← bᵢ + lr·sign(mean(c) − cᵢ)
 
-with the mean over the tensor. Workers choose experts by score plus bias, and weight them by the score alone. The rule is for a parameter group of its own.`,
+with the mean over the tensor. Workers choose experts by score plus bias, and weight them by the score alone. The optimizer is for a parameter group of its own.`,
 		Differs: []string{
 			"Workers push the loads of the experts in place of a gradient; the optimizer is for a group of its own.",
 			"Loads within a millionth of the mean count as equal to it, so that the rounding of means over ranks does not move balanced experts.",

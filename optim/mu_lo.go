@@ -13,7 +13,7 @@ func init() {
 		Name:  "mu_lo",
 		Doc:   "learned, with steps that suit networks wider than those that it learned on",
 		Paper: "Thérien et al., 2024, arXiv:2406.00153; bentherien/mu_learned_optimization mup_adafac_mlp_lopt.py",
-		Formula: `The rule learned (see there), with the step of a hidden matrix divided by the number n of its inputs:
+		Formula: `The optimizer learned (see there), with the step of a hidden matrix divided by the number n of its inputs:
 
     w ← w − (scale/n)·lr·step·o₀·exp(exponent·o₁)
 

@@ -20,7 +20,7 @@ func init() {
     O = orthogonal factor of G ([newtonSchulz]) · √max(1, rows/columns)
     w ← w·(1 − lr·λ) − lr·O`,
 		Differs: []string{
-			"The iteration runs in the precision of the parameters, not in bfloat16, and adds up every product in one order: the same bits on all servers.",
+			"The iteration runs in the precision of the parameters, not in bfloat16, and adds up every product in one order: all servers get bitwise identical results.",
 			"Every server that holds a part of a matrix gathers and computes all of it, several matrices at a time. In muon.py each matrix is computed by one process and handed round.",
 			"Five iterations with the published coefficients, 10⁻⁷ beside the norm; there are no others to choose.",
 			"Tensors of two and of four dimensions are matrices, all others take AdamW. The author leaves the first and the last layer to AdamW as well: give them a group.",

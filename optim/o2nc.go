@@ -21,7 +21,7 @@ func init() {
 where the norm runs over the whole model and D is the radius. After step n slot x is xₙ, slot delta is Δₙ₊₁, and wₙ₊₁ is handed out.`,
 		Differs: []string{
 			"The parameters are w, the random point. What is evaluated and exported is the mean of w over one random epoch.",
-			"That epoch is drawn as training goes (reservoir sampling), because its length need not be known. So between epochs the answer mostly stands still, and an epoch that is not complete counts only if it is the first.",
+			"That epoch is drawn as training goes (reservoir sampling), because its length need not be known. So between epochs the answer mostly stays the same, and an epoch that is not complete counts only if it is the first.",
 			"Draws are keyed by seed and step, the same on all shards.",
 			"The projection is over the norm of the model.",
 		},

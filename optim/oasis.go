@@ -18,9 +18,9 @@ func init() {
     ηₜ = min(√(1 + θₜ₋₁)·ηₜ₋₁, √(Σ D̂·(w − w′)²) / (2·√(Σ (g − g′)²/D̂))),  θₜ = ηₜ/ηₜ₋₁
     w ← w − (lrₜ/lr)·ηₜ·g/D̂
 
-with sums over the whole model. lrₜ is the schedule's value, which only stands beside the rate, so that a warm-up from 0 does not hold η at 0. Where g = g′ the second bound is +∞ and the first alone acts; where w = w′ nothing can be learned, and where neither bound is finite neither: η and θ stay. η does not grow beyond what a float32 holds. The slot theta is 0 for +∞.`,
+with sums over the whole model. lrₜ is the schedule's value, which only multiplies the rate, so that a warm-up from 0 does not hold η at 0. Where g = g′ the second bound is +∞ and the first alone acts; where w = w′ nothing can be learned, and where neither bound is finite neither: η and θ stay. η does not grow beyond what a float32 holds. The slot theta is 0 for +∞.`,
 		Differs: []string{
-			"lr is the first rate, η₁; from then on the optimizer finds its rates. The schedule only stands beside them, as a multiplier that does not enter η, so that a warm-up from 0 does not hold η at 0.",
+			"lr is the first rate, η₁; from then on the optimizer finds its rates. The schedule only multiplies them and does not enter η, so that a warm-up from 0 does not hold η at 0.",
 			"D starts as the first Hutchinson sample, not as an average of several.",
 			"Where neither bound on η is finite, or the parameters have not moved, η stays. η is at most what a float32 holds.",
 			"Without adaptive the rate is the schedule's, and workers compute one gradient.",

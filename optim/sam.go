@@ -16,9 +16,9 @@ func init() {
 		Formula: `Workers push twice per step, of the same batch:
 
     phase 0: g at w; ŵ = w + ρ·g/‖g‖ is handed out   (g = 0: ŵ = w)
-    phase 1: g at ŵ; the base rule takes its step with it, from w
+    phase 1: g at ŵ; the base optimizer takes its step with it, from w
 
-where the norm runs over the whole model, without an epsilon, and both gradients are means over the workers. The decay of the base rule acts in its step alone: a penalty that the perturbation is to see belongs to the loss. Slots, scalars and the point of evaluation are those of the base rule. Pass 0 of phase 0 adds up the squares of g.`,
+where the norm runs over the whole model, without an epsilon, and both gradients are means over the workers. The decay of the base optimizer acts in its step alone: a penalty that the perturbation is to see belongs to the loss. Slots, scalars and the point of evaluation are those of the base optimizer. Pass 0 of phase 0 adds up the squares of g.`,
 		Differs: []string{
 			"By default (sync_perturbation) the mean gradient of all ranks perturbs, and a step takes two pushes of the same batch. In the paper every worker perturbs by its own gradient; that is sync_perturbation: false, which takes one push.",
 			"There is no ε beside the norm; a gradient of 0 perturbs nothing. Ports add 10⁻¹².",

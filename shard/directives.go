@@ -42,7 +42,7 @@ func (s *Shard) checkDirectives(h *wire.Header) string {
 	case !h.Rates.Valid():
 		return "the learning rates are not finite numbers of 0 or more"
 	case h.Unused != "" && s.phases > 1:
-		return "a rule with several pushes per update cannot skip unused tensors"
+		return "an optimizer with several pushes per update cannot skip unused tensors"
 	}
 	for o := range h.Rates.Overrides {
 		if s.cfg.Clients > 0 { // One client must not control the servers' optimizer.

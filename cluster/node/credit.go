@@ -35,7 +35,7 @@ func (d *shardDriver) admit(m *wire.Message) bool {
 	name := d.job.rec.Name
 	h := wire.Header{Kind: wire.Ack, Job: name, Submission: d.job.pipe.Submission, Timeline: m.Timeline, View: m.View, Shard: uint32(d.id), Epoch: d.epoch,
 		Rank: m.Rank, Step: m.Step, Chunk: m.Chunk, Role: m.Role, Incarnation: m.Incarnation, Code: wire.ErrBusy, RetryMillis: 50,
-		Credit: uint32(d.job.pipe.Window), Text: fmt.Sprintf("the shard's queue of contributions is full (%d bytes)", d.inflow.most)}
+		Credit: uint32(d.job.pipe.Window), Text: fmt.Sprintf("the shard's queue of gradients is full (%d bytes)", d.inflow.most)}
 	if err := d.job.node.opts.Data.Publish(comm.WorkerSubject(name, m.Worker), &h, nil); err != nil {
 		d.job.log.Debug("not sent", "shard", d.id, "kind", h.Kind, "err", err)
 	}

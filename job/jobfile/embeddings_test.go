@@ -65,7 +65,7 @@ func TestEmbeddingRefusals(t *testing.T) {
 		"search.trials=4":                                     "search: cannot be combined with embeddings, because trials have no tables",
 		"embeddings.user.rule=adamw":                          "embeddings.user.rule: got adamw, which with these settings does not support sparse gradients: want adagrad, adam_lazy, ftrl, or sgd without momentum",
 		"embeddings.user={rule: sgd, hyper: {momentum: 0.9}}": "embeddings.user.rule: got sgd, which with these settings does not support sparse gradients",
-		"embeddings.user.rule=adagard":                        `embeddings.user.rule: there is no rule "adagard": want adagrad`,
+		"embeddings.user.rule=adagard":                        `embeddings.user.rule: there is no optimizer "adagard": want adagrad`,
 		"embeddings.user.hyper.lr=-1":                         "embeddings.user.hyper.lr: ",
 		"embeddings.item.expire=5":                            "embeddings.item.dim: got 0, want 1 to 4096",
 		"embeddings.user.init.kind=xavier":                    "embeddings.user.init.kind: ",

@@ -186,7 +186,7 @@ func (p *Pipeline) closing() string {
 		}
 		who += p.explainPreviews()
 	case !p.Closing.Atomic():
-		who += "; a chunk is applied as soon as they have pushed it: element-wise rule, gradients combined by coordinate, ranks that can be recomputed"
+		who += "; a chunk is applied as soon as they have pushed it: element-wise optimizer, gradients combined by coordinate, ranks that can be recomputed"
 	}
 	if p.Privacy != nil {
 		who += "\n" + p.privatePatience()
@@ -313,7 +313,7 @@ func (p *Pipeline) pushed() string {
 	}
 	lines = append(lines, p.RuleWarnings()...)
 	if agg := p.Agg.Spec(); spec.NeedsLoss || agg.NeedsLoss || agg.NeedsNamedLoss {
-		lines = append(lines, "the loss of the batch, which the rule uses")
+		lines = append(lines, "the loss of the batch, which the optimizer uses")
 	}
 	if spec.Eval != "" {
 		lines = append(lines, "evaluated and exported: the slot "+spec.Eval+" in place of the parameters")

@@ -191,7 +191,7 @@ class LikeTorch(Case):
         model = Net()
         with self.assertNoLogs("tributary"):
             self.compare(model, wrapped(model, "sparse-adam", 1), sparse, lambda o: torch.optim.lr_scheduler.ExponentialLR(o, 0.9))
-        with self.refused("table 'user' has a rule of its own and is in a SparseAdam"):
+        with self.refused("table 'user' has its own optimizer and is in a SparseAdam"):
             wrapped(Net(lr=0.5), "x")
         opt = wrapped(model := Net(), "sparse-adam-alone")
         opt.param_groups[1]["lr"] /= 2

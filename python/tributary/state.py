@@ -94,5 +94,8 @@ class Given:
             return Deferred(shape, lambda: np.zeros(shape, np.float32))
         value = deferred_value(torch.as_tensor(x))
         if value.shape != tuple(shape):
-            raise ValueError(f"state= has {key} of shape {value.shape} for {name}, and the parameter has {tuple(shape)}: it is that of another model, or of a rule that the job cannot go on with")
+            raise ValueError(
+                f"state= has {key} of shape {value.shape} for {name}, and the parameter has {tuple(shape)}: "
+                "it is that of another model, or of an optimizer that the job cannot continue with"
+            )
         return value

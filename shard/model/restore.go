@@ -105,7 +105,7 @@ func (r *Restorer) Finish() error {
 		m.vers.floor = r.v - uint64(back)
 	}
 	if h := uint64(m.spec.History()); r.v >= h && m.vers.floor > r.v-h {
-		return fmt.Errorf("section \"params-%d\" is incomplete: the rule %s needs these previous parameters", r.v-m.vers.floor+1, m.spec.Name)
+		return fmt.Errorf("section \"params-%d\" is incomplete: the optimizer %s needs these previous parameters", r.v-m.vers.floor+1, m.spec.Name)
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ func describe(d *ledger.Decision, made uint64) string {
 	switch d.Kind {
 	case ledger.Begin:
 		if d.CutTimeline == 0 {
-			return fmt.Sprintf("timeline %d starts from the initial parameters", d.Timeline)
+			return fmt.Sprintf("recovery generation %d starts from the initial parameters", d.Timeline)
 		}
-		return fmt.Sprintf("timeline %d starts from the checkpoint at step %d", d.Timeline, made)
+		return fmt.Sprintf("recovery generation %d starts from the checkpoint at step %d", d.Timeline, made)
 	case ledger.Failover:
 		if d.IsHandover() {
 			return fmt.Sprintf("shards are handed over before step %d", made)

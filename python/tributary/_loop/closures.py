@@ -29,7 +29,7 @@ FROM_GRAPH = {"hvp", "grad_kd", "hess_grad"}  # the queries that are answered fr
 def refusal(rule: str) -> Invalid:
     """Returns the error for a step without a closure."""
     return Invalid(
-        f"the rule {rule} computes the loss of a batch more than once, so step() needs a closure:\n"
+        f"the optimizer {rule} computes the loss of a batch more than once, so step() needs a closure:\n"
         "    def closure(): opt.zero_grad(); loss = loss_fn(model(x), y); loss.backward(); return loss\n"
         "    opt.step(closure)"
     )
@@ -229,7 +229,7 @@ class Closure:
     def _check_two_losses(self, task: object) -> None:
         if not all(isinstance(x, torch.Tensor) and x.numel() == 1 for x in (task, self._second)):
             raise Invalid(
-                f"the rule {self._member.rule} needs the gradients of two losses: "
+                f"the optimizer {self._member.rule} needs the gradients of two losses: "
                 "end the closure with return task_loss, distillation_loss"
             )
 
@@ -272,7 +272,7 @@ class Closure:
         outputs = [x for x in outputs if isinstance(x, torch.Tensor) and x.requires_grad]
         if not outputs or any(x.dim() == 0 or x.shape[-1] < 2 for x in outputs):
             raise Invalid(
-                f"the rule {self._member.rule} samples labels from the model's logits, and the closure has computed "
+                f"the optimizer {self._member.rule} samples labels from the model's logits, and the closure has computed "
                 "none: end it with return loss, logits, with two or more classes in the last dimension"
             )
         logits = torch.cat([x.reshape(-1, x.shape[-1]) for x in outputs]).float()
@@ -287,7 +287,7 @@ class Closure:
         full = self._full_pass
         if full is None:
             raise Invalid(
-                f"the rule {self._member.rule} needs the gradient over all examples of a rank: call step() after each "
+                f"the optimizer {self._member.rule} needs the gradient over all examples of a rank: call step() after each "
                 "batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
             )
         return full.loss, full.gradients

@@ -35,7 +35,7 @@ def configure(optimizers: Iterable[torch.optim.Optimizer], modules: dict[str, Ta
             # adagrad is the default
             if module._description["rule"] not in ("adagrad", "adam_lazy") or {**hyper, **own} != hyper:
                 raise Invalid(
-                    f"table {name!r} has a rule of its own and is in a SparseAdam: "
+                    f"table {name!r} has its own optimizer and is in a SparseAdam: "
                     "leave out the module's rule= and hyper-parameters"
                 )
             module._description.update(rule="adam_lazy", hyper=hyper)

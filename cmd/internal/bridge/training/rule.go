@@ -63,7 +63,7 @@ func checkRule(spec *job.Spec, rule *optim.Spec, q *ruleRequest) error {
 	case len(q.Maximize) > 0 && !rule.Game:
 		why = "cannot maximize: sgd and the optimizers for games, such as extragradient, can"
 	case len(q.Maximize) == 0 && rule.Compete != (optim.Competition{}):
-		return attach.ErrUsage.Errorf(`the rule %s needs a player that maximizes the loss: pass param_groups=[{"params": …, "maximize": True}], or join(…, maximize=[names])`,
+		return attach.ErrUsage.Errorf(`the optimizer %s needs a player that maximizes the loss: pass param_groups=[{"params": …, "maximize": True}], or join(…, maximize=[names])`,
 			rule.Name)
 	default:
 		for _, name := range q.Maximize {

@@ -88,7 +88,7 @@ func findSlot(spec *optim.Spec, t *layout.Tensor, e stateEntry) (*layout.Tensor,
 	}
 	i := spec.SlotOf(t.Group, e.Slot)
 	if i < 0 || spec.Slots[i].In(t) == nil {
-		return nil, 0, fmt.Errorf("the rule of tensor %s has no slot %s", e.Tensor, e.Slot)
+		return nil, 0, fmt.Errorf("the optimizer of tensor %s has no state tensor %s", e.Tensor, e.Slot)
 	}
 	want := 1
 	switch class := spec.Slots[i].In(t).Class; class {

@@ -48,11 +48,11 @@ func TestTensorStateFillsSlotsOfGroups(t *testing.T) {
 
 func TestTensorStateThatDoesNotFit(t *testing.T) {
 	for want, e := range map[string]stateEntry{
-		"trains no tensor d":     {"d", "s", 2},
-		"tensor a has no slot r": {"a", "r", 2},
-		"has -1 values, want 2":  {"a", "s", -1},
-		"has 4 values, want 2":   {"c", "v", 4},
-		"state tensor/c/r: EOF":  {"c", "r", 2},
+		"trains no tensor d":             {"d", "s", 2},
+		"tensor a has no state tensor r": {"a", "r", 2},
+		"has -1 values, want 2":          {"a", "s", -1},
+		"has 4 values, want 2":           {"c", "v", 4},
+		"state tensor/c/r: EOF":          {"c", "r", 2},
 	} {
 		if _, err := firstWith(t, []stateEntry{e}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", e, err, want)

@@ -21,10 +21,10 @@ type benchKernelsCmd struct {
 	Params  float64  `help:"Parameters in units of 2^20; rounded up to matrices of 512 by 512." default:"16"`
 	Threads []int    `help:"Numbers of threads." default:"1,2"`
 	Rounds  int      `help:"Number of measurements per figure; the median is printed, with the range in brackets." default:"7"`
-	Rules   []string `help:"Only these rules; a name may be followed by hyper-parameters, as in 'sgd momentum=0.9'."`
-	Pairs   int      `help:"Instead of printing tables, alternate this many times between the loop in C and the one rule in --rules." default:"0"`
+	Rules   []string `help:"Only these optimizers; a name may be followed by hyper-parameters, as in 'sgd momentum=0.9'."`
+	Pairs   int      `help:"Instead of printing tables, alternate this many times between the loop in C and the one optimizer in --rules." default:"0"`
 	JSON    bool     `name:"json" help:"Print a JSON line for each figure instead of tables."`
-	Alone   string   `hidden:"" help:"Print the bandwidth of this rule and nothing else."`
+	Alone   string   `hidden:"" help:"Print the bandwidth of this optimizer and nothing else."`
 }
 
 // fusedCounts lists how many gradients are aggregated in the runs of [kernelbench.Fused].

@@ -52,7 +52,7 @@ func (c *CheckpointListCmd) Run() error {
 		return err
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "JOB\tSTEP\tTIMELINE\tFILES\tMB\tSAVED")
+	fmt.Fprintln(w, "JOB\tSTEP\tGENERATION\tFILES\tMB\tSAVED")
 	rundir.EachCheckpoint(files, func(fs []checkpoint.File) {
 		size, f, where := int64(0), fs[len(fs)-1], ""
 		for i := range fs {

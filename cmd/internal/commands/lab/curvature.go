@@ -30,7 +30,7 @@ func (c *CurvatureCmd) Run(ctx context.Context) error {
 		}
 		fmt.Printf(`%s
 largest eigenvalue  %.4g  of the Hessian of the training loss (%d examples)
-stable rate         %.4g  = 2/eigenvalue: gradient descent diverges above it; adaptive rules have their own scale
+stable rate         %.4g  = 2/eigenvalue: gradient descent diverges above it; adaptive optimizers have their own scale
 gradient            %.4g  its norm; the loss bends by %.4g along it
 `, m.name, x.Largest, m.around.Examples(), landscape.StableRate(x.Largest), x.Gradient, x.Along)
 		if rate, err := s.BaseLR(); err == nil && !s.IsFederated() && !s.IsDecentralized() {

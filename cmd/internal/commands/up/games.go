@@ -96,7 +96,7 @@ func (u *Runner) firstResiduals(updates uint64) map[uint64]float64 {
 }
 
 // calmer is the advice printed for a game that diverges.
-const calmer = "lower optimizer.hyper.lr, or take the rule extragradient, optimistic or aog"
+const calmer = "lower optimizer.hyper.lr, or take the optimizer extragradient, optimistic or aog"
 
 // residuals plots a game's distance from equilibrium, y, over the steps x, and warns if the game has diverged.
 func (u *Runner) residuals(x, y []float64) error {
