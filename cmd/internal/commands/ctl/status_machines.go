@@ -31,7 +31,7 @@ func (c *StatusCmd) onReplacement() (_ watch.Status, is bool) {
 	return s, is && (localrun.IsPath(c.Job) || !c.NamesCluster() && !listens(defaultBroker))
 }
 
-// printStanding prints the status of a job that stands, and that the store cannot describe.
+// printStanding prints the status of a stalled job, which the store cannot describe.
 func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	if c.JSON {
 		return json.NewEncoder(out).Encode(statusJSON(s))
@@ -48,8 +48,9 @@ func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	return w.Flush()
 }
 
-// stalled replaces the state of a job that waits for absent machines, except in JSON.
-const stalled = "stalled"
+// stalled replaces the state of a job that waits for absent machines, except in JSON. Users' scripts look for
+// "standing still".
+const stalled = "stalled (standing still)"
 
 func stateInWords(s *watch.Status) string {
 	if s.Stands() || len(s.NeededMachines) > 0 {
