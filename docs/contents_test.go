@@ -41,7 +41,7 @@ var contents = []chapter{
 		{"machines.md", "Several machines", 1400, "How do I run on several machines, or on spot machines with preemption? Which ports must be open?"},
 		{"schedulers.md", "Schedulers", 900, "How do I run on Kubernetes, SLURM or AWS?"},
 		{"failures.md", "Failures", 1600, "What happens when a process, machine, disk or network fails, and what must I do?"},
-		{"monitoring.md", "Monitoring", 860, "How do I watch a job in a terminal, a browser, TensorBoard or Prometheus?"},
+		{"monitoring.md", "Monitoring", 900, "How do I watch a job in a terminal, a browser, TensorBoard or Prometheus?"},
 		{"troubleshooting.md", "Troubleshooting", 830, "Why does my job hang, run out of memory, or give other results than DDP?"},
 	}},
 	{"Federated and decentralised learning", []listedPage{
