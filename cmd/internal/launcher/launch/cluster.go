@@ -121,6 +121,11 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 			return nil, errors.Join(fmt.Errorf("--fresh: %w", err), unlock())
 		}
 	}
+	if l.cmd.Fresh {
+		if err := machines.ForgetMet(dir); err != nil {
+			return nil, errors.Join(fmt.Errorf("--fresh: %w", err), unlock())
+		}
+	}
 	log, closeLog, err := cli.LogFile(filepath.Join(dir, rundir.LogFile))
 	if err != nil {
 		return nil, errors.Join(err, unlock())

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,7 @@ type membership struct {
 	locks            *machines.Locks
 	peers            *machines.Peers
 	quarantine       *recovery.Quarantine
+	keeper           *recovery.Keeper
 	page             *pageSource
 	stopReports      func()
 }
@@ -56,9 +58,8 @@ func (l *launcher) runListed(ctx context.Context, command []string) error {
 		l.out.say("warning: a scheduler repeats --fresh, which deletes the job whenever all launchers start again, " +
 			"as after a quick rolling restart: leave it out of a command with --until-finished")
 	}
-	for {
-		err := l.runMember(ctx, command)
-		if !errors.As(err, new(*machines.GaveWayError)) {
+	for gaveWay := new(machines.GaveWayError); ; {
+		if err := l.runMember(ctx, command, gaveWay.Rival); !errors.As(err, &gaveWay) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -69,8 +70,8 @@ func (l *launcher) runListed(ctx context.Context, command []string) error {
 }
 
 // runMember takes this machine's place, and takes part in one launch after another.
-func (l *launcher) runMember(ctx context.Context, command []string) error {
-	member, err := l.enlist(ctx)
+func (l *launcher) runMember(ctx context.Context, command []string, gaveWayTo machines.Rival) (err error) {
+	member, err := l.enlist(ctx, gaveWayTo)
 	if err != nil {
 		return err
 	}
@@ -85,6 +86,8 @@ func (l *launcher) runMember(ctx context.Context, command []string) error {
 		return err
 	}
 	defer member.stopReports()
+	stopKeeper := m.startKeeper()
+	defer func() { stopKeeper(ctx.Err() != nil && !isDisplaced(err)) }()
 	for {
 		err := m.run(ctx, command)
 		switch gaveWay := new(machines.GaveWayError); {
@@ -105,8 +108,30 @@ func (l *launcher) runMember(ctx context.Context, command []string) error {
 	}
 }
 
+// isDisplaced reports whether a launcher ends because the run continues with other machines or another store.
+func isDisplaced(err error) bool {
+	return errors.Is(err, machines.ErrReplaced) || errors.As(err, new(*machines.GaveWayError))
+}
+
+// startKeeper runs the machine's [recovery.Keeper] until the caller calls stop. A machine that departs, because it got a
+// signal, first passes on its files.
+func (m *listed) startKeeper() (stop func(departs bool)) {
+	keeper := recovery.NewKeeper(m.machine(), m.peers, m.locks)
+	m.keeper = keeper
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { keeper.Run(ctx) })
+	return func(departs bool) {
+		if departs {
+			keeper.Depart()
+		}
+		cancel()
+		running.Wait()
+	}
+}
+
 // enlist finds this machine's place, and takes its ports. It changes nothing in the folder.
-func (l *launcher) enlist(ctx context.Context) (_ *membership, err error) {
+func (l *launcher) enlist(ctx context.Context, gaveWayTo machines.Rival) (_ *membership, err error) {
 	c := l.cmd
 	m := &membership{Machine: machines.Machine{List: c.list, Port: cmp.Or(c.Port, machines.DefaultPort)}}
 	if m.Place, m.Listen, err = c.list.Find(l.system.identity(ctx), c.Host); err != nil {
@@ -122,7 +147,7 @@ func (l *launcher) enlist(ctx context.Context) (_ *membership, err error) {
 		return nil, err
 	}
 	cfg := machines.Config{Machine: m.Machine, Release: cli.Release(), Job: c.Job, Notes: notes,
-		Wait: c.Wait, Limit: c.cutOffLimit(), UntilFinished: c.UntilFinished}
+		Wait: c.Wait, Limit: c.cutOffLimit(), UntilFinished: c.UntilFinished, GaveWayTo: gaveWayTo}
 	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), MinMachines: c.MinMachines, Fresh: c.Fresh, Locked: true,
 		From: c.From != "", HasBackup: c.From == "-" || rundir.Exists(c.From)}
 	m.peers, err = machines.Listen(l.system, cfg, state, l.out.say)
@@ -167,6 +192,7 @@ func (m *listed) takePlace() error {
 	if err := m.locks.Take(); err != nil {
 		return err
 	}
+	m.keeper.Yield()
 	notes, err := m.folder.Notes()
 	if err != nil {
 		return err
@@ -177,6 +203,11 @@ func (m *listed) takePlace() error {
 	}
 	if slices.Contains(m.plan.Deletes, m.folder.Holding(notes).Plan.Run) && m.cmd.From == "" {
 		if err := os.RemoveAll(filepath.Join(m.cmd.Dir, export.LocalBackupDir)); err != nil {
+			return err
+		}
+	}
+	if m.cmd.Fresh && m.peers.State().KnownRun == 0 {
+		if err := machines.ForgetMet(m.cmd.Dir); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/cmd/internal/local/export"
 	"tributary/internal/tier"
 	"tributary/watch"
 )
@@ -85,6 +86,7 @@ func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
 		for _, m := range lost {
 			w.replaceDisk(m)
 		}
+		w.check(os.WriteFile(filepath.Join(lost[0].dir, export.LocalBackupDir), nil, 0o600)) // It cannot fetch the job's files.
 		w.start(lost[0])
 		var s watch.Status
 		w.await("a status on the replacement", func() (is bool) {
@@ -98,6 +100,8 @@ func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
 		if there, _ := absenceOn(old).Status(jobName); there.Step == 0 || !strings.Contains(there.WaitingFor.Hint, "Replacing b and c") {
 			w.Errorf("the old machine shows step %d and %+v", there.Step, there.WaitingFor)
 		}
+		w.check(os.Remove(filepath.Join(lost[0].dir, export.LocalBackupDir)))
+		w.await("the step on the replacement", func() bool { s, _ := absenceOn(lost[0]).Status(jobName); return s.Step > 0 })
 		w.recoverUnderScheduler()
 		w.await("the end of that report", func() bool { _, is := localrun.OnReplacement(lost[0].dir); return !is })
 	})

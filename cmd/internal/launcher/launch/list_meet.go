@@ -32,9 +32,13 @@ func (m *listed) connectToPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	holds, met := m.folder.Holding(notes), m.folder.Met()
 	m.peers.Update(func(s *machines.State) {
 		s.Locked = false
-		s.Holds = m.folder.Holding(notes)
+		s.Holds = holds
+		if !s.Fresh && (holds.Plan.Run == met.Run || holds.Plan.Run == 0 || holds.Jobless) {
+			s.KnownRun, s.Replaces, s.Seen = cmp.Or(s.KnownRun, met.Run), met.Replaces, met.Jobs
+		}
 	})
 	return nil
 }
@@ -58,10 +62,6 @@ func (m *listed) awaitLocks(ctx context.Context) error {
 // meet waits until the launchers have agreed on a plan.
 func (m *listed) meet(ctx context.Context) error {
 	s := machines.AwaitDuty(ctx, m.peers, m.out.say)
-	othersWait := len(s.View.In(machines.Meeting)) > 1
-	if ctx.Err() != nil && s.View[m.Place].Term > 0 && othersWait && !m.folder.IsShared(s.View) {
-		m.out.say("warning: keep the folder %s of this machine: no server runs that could copy its checkpoint files", m.cmd.Dir)
-	}
 	if err := cmp.Or(ctx.Err(), abortOf(s)); err != nil {
 		return err
 	}

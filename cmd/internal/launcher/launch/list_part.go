@@ -110,6 +110,9 @@ func (m *listed) wantedStandIns(v machines.View, waited time.Duration) []int {
 	if 2*len(listening) <= len(brokers) || listening[0] != m.Place || v.Any(machines.State.Stays) || isOld && waited < slowStart {
 		return nil
 	}
+	if m.plan.Without == nil && v.LeftOut() == nil {
+		return nil
+	}
 	return brokers.In(machines.Absent)
 }
 

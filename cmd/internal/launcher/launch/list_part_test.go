@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/local/export"
 )
 
 // inList calls test with a world whose machines are down, and have --until-finished and --min-machines.
@@ -86,31 +88,51 @@ func TestPartWaitsForKeysAndEqualMachines(t *testing.T) {
 	})
 }
 
-// The run's only surviving machine is down while two empty ones start.
 func TestSecondRunGivesWay(t *testing.T) {
 	inList(t, 3, 2, func(w *world) {
-		a, others := w.machines[0], w.machines[1:]
-		w.settleWithBackups()
-		first := w.history().Record.SubmissionID()
-		w.cut(w.machines...)
-		w.floor.Store(0)
-		for _, m := range others {
-			w.replaceDisk(m)
-		}
-		w.startOnly(others...)
-		w.trainPast(0, others...)
-		w.start(a)
-		w.failWith("a has an earlier one, so this one ends, and both folders are kept", others...)
-		w.have(stillRuns, a)
-		w.checkFolderHasSteps(others[0])
+		w.settle()
+		w.beginSecondRun()
+	})
+}
 
-		for _, m := range others {
-			w.replaceDisk(m)
+func TestRestoreWithPart(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		a, b := w.machines[0], w.machines[1]
+		w.settleWithBackups()
+		w.await("step 41", func() bool { return w.reached.Load() == 41 && w.history().Step() == 40 })
+		w.allowRestore(a)
+		backup := w.floor.Load()
+		for _, path := range w.files("gen-*.shard-0.db") {
+			w.check(os.Remove(path))
 		}
-		w.allowRestore()
-		w.startOnly(others...)
-		if w.train(w.machines...); w.history().Record.SubmissionID() != first {
-			w.Error("the earlier run has not continued")
+		w.cut(w.machines[1:]...)
+		w.stands(a)
+		w.replaceDisk(b)
+		w.flags.Machines = "a,b2,c"
+		b.name = "b2"
+		w.start(b)
+		w.says(b, fmt.Sprintf("the present machines restore job %q at step %d", jobName, backup))
+		if time.Sleep(time.Duration(40-backup-8) * stepTime); a.hasSaid("the run cannot continue") {
+			w.Error("the launchers have not waited as long as the lost steps took")
+		}
+		w.train(a, b)
+		w.rejoin()
+	})
+}
+
+func TestLateMachineSeesTheEnd(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		for _, m := range w.machines {
+			m.dir = w.machines[0].dir
+		}
+		w.startOnly(w.machines[1:]...)
+		w.train(w.machines[1:]...)
+		w.finish()
+		w.have(succeeded, w.machines[1:]...)
+		w.start(w.machines[0])
+		w.have(succeeded, w.machines[0])
+		if _, err := os.Stat(export.LocalBackupPath(w.machines[0].dir, jobName)); err == nil {
+			w.Error("the shared folder has a local backup")
 		}
 	})
 }

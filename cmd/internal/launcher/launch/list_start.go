@@ -103,7 +103,7 @@ func (m *listed) connectToStore(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if m.plan.Without != nil {
+	if m.cmd.MinMachines > 0 {
 		defer m.standIn(ctx)()
 	}
 	return m.system.connect(ctx, m.cluster, m.log)

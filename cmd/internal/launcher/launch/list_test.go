@@ -129,8 +129,11 @@ func TestSignalWhileWaitingToResumeKeepsTheFolder(t *testing.T) {
 		d := w.machines[3]
 		w.notice(time.Millisecond, w.machines[1:3]...)
 		w.says(d, "waiting for b and c: start")
-		w.notice(time.Millisecond, d)
-		w.says(d, "warning: keep the folder")
+		if w.notice(time.Millisecond, d); d.hasSaid("keep the folder") {
+			w.Error("d warns, although a has the checkpoint too")
+		}
+		w.notice(time.Millisecond, w.machines[0])
+		w.says(w.machines[0], "warning: keep the folder")
 		w.settle()
 	})
 }

@@ -22,6 +22,7 @@ var batches = []event{
 	{"many machines lose power", (*world).cutMany},
 	{"two machines get a notice", (*world).noticeTwo},
 	{"notices and power cuts come in waves", (*world).reclaimInWaves},
+	{"the last old machines get a notice", (*world).preemptReplacements},
 }
 
 func TestBatchSchedules(t *testing.T) {
@@ -33,6 +34,9 @@ func TestBatchSchedules(t *testing.T) {
 				w.note("--replicas %d", w.flags.Replicas)
 				for range pick(w, []int{5, 5, 5, 6, 6, 7, 8}) {
 					w.addMachine(1)
+				}
+				if seed >= len(batches) && w.maybe() {
+					w.drawLeast()
 				}
 				events := []event{batches[seed%len(batches)]}
 				if seed%7 == 6 {
@@ -68,6 +72,10 @@ func (w *world) backupStep(m *machine) uint64 {
 func (w *world) settleWithBackups() {
 	w.settle()
 	w.await("a third copy", func() bool { return len(w.files(fmt.Sprintf("gen-*-%d.shard-0.db", w.history().Step()))) >= 3 })
+	w.awaitBackups()
+}
+
+func (w *world) awaitBackups() {
 	for _, m := range w.machines {
 		w.await("a local backup on "+m.name, func() bool { return w.backupStep(m) > 0 })
 	}

@@ -55,8 +55,13 @@ func TestSchedules(t *testing.T) {
 			inWorld(t, seed, func(w *world) {
 				w.drawFlags(seed%2 == 0)
 				events := []event{disturbances[seed/2%len(disturbances)]}
+				if seed >= 20 && len(w.machines) > 2 && w.maybe() {
+					if w.drawLeast(); w.startWithPart() {
+						return
+					}
+				}
 				for range min(2, seed/20) {
-					events = append(events, pick(w, disturbances))
+					events = append(events, pick(w, w.furtherDisturbances()))
 				}
 				for _, e := range append(events, endings[seed/2%len(endings)]) {
 					w.settle()
@@ -66,6 +71,18 @@ func TestSchedules(t *testing.T) {
 			})
 		})
 	}
+}
+
+// furtherDisturbances adds those that need the world's flags, and makes them as likely as the others.
+func (w *world) furtherDisturbances() []event {
+	var further []event
+	if w.flags.UntilFinished && len(w.machines) > 2 {
+		further = append(further, event{"the last old machines get a notice", (*world).preemptReplacements})
+	}
+	if w.flags.UntilFinished && w.flags.MinMachines > 0 {
+		further = append(further, event{"a part restores the job", (*world).restoreWithPart}, event{"a second run begins", (*world).beginSecondRun})
+	}
+	return slices.Concat(disturbances, slices.Repeat(further, 4))
 }
 
 func pick[T any](w *world, from []T) T { return from[w.random.IntN(len(from))] }

@@ -100,6 +100,11 @@ func (b *boot) own(conn net.Conn) net.Conn {
 	return end
 }
 
+func (p pipeEnd) Read(data []byte) (int, error) {
+	time.Sleep(time.Duration(p.owner.slowness.Load()))
+	return p.Conn.Read(data)
+}
+
 func (p pipeEnd) Write(data []byte) (int, error) {
 	if p.owner.alive.Err() != nil {
 		return 0, net.ErrClosed

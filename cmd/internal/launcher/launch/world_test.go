@@ -62,10 +62,11 @@ type boot struct {
 	status atomic.Int32
 	said   strings.Builder // its console; guarded by w.mu
 
-	cluster atomic.Pointer[memoryCluster]
-	lags    atomic.Bool  // Its broker has not caught up with the others.
-	fault   atomic.Value // the [fault] of its scripts
-	steps   atomic.Int64 // counts the steps that its scripts have got
+	cluster  atomic.Pointer[memoryCluster]
+	lags     atomic.Bool  // Its broker has not caught up with the others.
+	slowness atomic.Int64 // how long it waits before each read of a connection, in nanoseconds
+	fault    atomic.Value // the [fault] of its scripts
+	steps    atomic.Int64 // counts the steps that its scripts have got
 }
 
 // These are the exit statuses of a launcher.

@@ -69,8 +69,13 @@ func (r *Run) RequestResume(name, from string) (Request, error) {
 	if q.Checkpoint == q.Latest {
 		return q, r.Withdraw(name)
 	}
+	return q, r.WriteRequest(q)
+}
+
+// WriteRequest stores a request, and replaces an earlier one for its job.
+func (r *Run) WriteRequest(q Request) error {
 	text, _ := json.Marshal(q) // No field can fail to encode.
-	return q, checkpoint.WriteFile(r.RequestPath(name), append(text, '\n'))
+	return checkpoint.WriteFile(r.RequestPath(q.Job), append(text, '\n'))
 }
 
 // Withdraw removes the request for a job, if there is one.

@@ -16,6 +16,8 @@ type Config struct {
 	Wait          time.Duration // --wait
 	Limit         time.Duration // how long a launcher without scripts waits for a run that stands; 0 means for ever
 	UntilFinished bool
+
+	GaveWayTo Rival // if this launcher follows one of the same process that has given way
 }
 
 // Duty is what a launcher has to do now.
@@ -34,15 +36,18 @@ const (
 
 // Status is what a launcher knows about the run. Its slices must not be modified.
 type Status struct {
-	View    View
-	Hosts   List // the current machine at each place
-	Duty    Duty
-	Cause   error  // why the launcher exits early or gives up the launch, or why it stops the run instead of leaving it
-	Awaited string // what the launcher waits for, to follow the words "waiting for"
-	Late    bool   // The others had started their scripts when this launcher got its plan.
-	Joined  bool   // The run that it has joined is older than its flags, so --fresh has no effect.
+	View     View
+	Leavers  []State // the launchers that serve files, but are not in View: those that depart, and one that leaves this place
+	Accepted bool    // The launcher has no reason to expect a refusal, so it may write to its folder.
+	Hosts    List    // the current machine at each place
+	Duty     Duty
+	Cause    error  // why the launcher exits early or gives up the launch, or why it stops the run instead of leaving it
+	Awaited  string // what the launcher waits for, to follow the words "waiting for"
+	Late     bool   // The others had started their scripts when this launcher got its plan.
+	Joined   bool   // The run that it has joined is older than its flags, so --fresh has no effect.
 
 	LatestTerm int64 // the highest term that the launcher has heard of
+	isEarly    bool  // The launcher has only just departed, so others may yet turn out to have the same signal.
 	holders    List  // See [Note.Holders].
 }
 
@@ -65,14 +70,18 @@ type agreement struct {
 	exchange
 	status Status
 
-	phase       Phase         // at the last tick
-	entered     time.Duration // when that phase began
-	present     int           // the number of launchers in the meeting
-	arrival     time.Duration // when that number last changed
-	undecided   time.Duration // when the launcher last had no reason to exit
-	failure     error         // why the meeting fails, once the others have had the time to see it too
-	hadMajority time.Duration
-	sawFinish   bool // The last launch that it has seen has finished the jobs.
+	phase         Phase         // at the last tick
+	entered       time.Duration // when that phase began
+	present       int           // the number of launchers in the meeting
+	arrival       time.Duration // when that number last changed
+	undecided     time.Duration // when the launcher last had no reason to exit
+	failure       error         // why the meeting fails, once the others have had the time to see it too
+	hadMajority   time.Duration
+	uninterrupted time.Duration // when it last knew of no signal that stops the run
+	stayed        time.Duration // when it had last not departed
+	setback       Setback       // of a restore without the store; see [agreement.noteSetback]
+	setbackSince  time.Duration
+	sawFinish     bool // The last launch that it has seen has finished the jobs.
 
 	obstacle     error         // see [View.obstacle]
 	unobstructed time.Duration // when that last changed, or was nil
@@ -102,6 +111,8 @@ func (a *agreement) tick(now time.Duration) []action {
 func (a *agreement) decide(now time.Duration) {
 	a.expire(now)
 	a.noteRun()
+	a.noteReplacing()
+	a.noteSetback()
 	a.refresh()
 	if a.own.Phase != a.phase {
 		a.phase = a.own.Phase
@@ -111,6 +122,9 @@ func (a *agreement) decide(now time.Duration) {
 	if a.view.HasMajority() || !a.own.In(Training, Serving) {
 		a.hadMajority = now
 	}
+	if !a.own.Interrupted {
+		a.uninterrupted = now
+	}
 	if a.status.Duty != Exit && a.status.Duty != Return {
 		a.status.Awaited = ""
 		a.status.Duty, a.status.Cause = a.duty()
@@ -119,6 +133,12 @@ func (a *agreement) decide(now time.Duration) {
 	a.status.View, a.status.Hosts = a.view, a.hosts
 	a.status.LatestTerm = a.holders.latestTerm()
 	a.status.holders = a.noted
+	if !a.own.Departs {
+		a.stayed = now
+	}
+	a.status.isEarly = now-a.stayed <= spread
+	a.status.Leavers = a.leavers()
+	a.status.Accepted = a.isAccepted()
 }
 
 func (a *agreement) duty() (Duty, error) {
@@ -146,9 +166,16 @@ func (a *agreement) meetAgain(holds Holding) {
 		*s = State{Started: s.Started, Changes: s.Changes, Phase: Meeting, Host: s.Host, Term: s.Term, Store: s.Store,
 			StoppedTerm: stopped, Processes: s.Processes, Ranks: s.Ranks, Reached: s.Reached, Holds: holds,
 			Recovers: s.Recovers, Recovered: s.Stuck, Waited: s.waited(), Exclusion: s.Exclusion,
-			MinMachines: s.MinMachines, KnownRun: s.KnownRun, GivesWayTo: s.GivesWayTo}
+			MinMachines: s.MinMachines, KnownRun: s.KnownRun, Seen: s.Seen, Stock: s.Stock, Fetched: s.Fetched,
+			RestoreDue: s.RestoreDue, GivesWayTo: s.GivesWayTo}
 	})
 	a.status.Duty = Wait
+}
+
+// depart makes the others count this launcher as absent, while it still serves its files.
+func (a *agreement) depart() {
+	a.update(func(s *State) { s.Departs, s.Notice = true, true })
+	a.status.Duty = Exit
 }
 
 // finish enters the phase Closing. failed is true if the launcher will exit with an error.

@@ -154,6 +154,8 @@ func FuzzMessages(f *testing.F) {
 	f.Add(`{"List":["a","b","c"],"Name":"b"}`, `{"Report":{"Phase":"training","Term":5},"Vote":"granted","States":{"1":{"Phase":"meeting"},"7":{}}}`)
 	f.Add(`{"List":["a","x","c"],"Name":"x","Runs":true,"Holders":[{"Host":"y","Term":2}]}`, `{"Vote":"denied"}`)
 	f.Add(`{"List":["a","x","c"],"Runs":true,"Holders":[{},{},{"Term":2}],"ToFormer":true,"Side":{"Store":2,"Trains":true}}`, `{}`)
+	f.Add(`{"List":["a","b","c"],"Name":"b","Side":{"Run":1,"Store":1}}`,
+		`{"Vote":"granted","States":{"1":{"Phase":"closing","Departs":true,"KnownRun":1,"Stock":{"Run":1,"Jobs":[{"Checkpoints":[{"Parts":2}]}]}}}}`)
 	f.Fuzz(func(t *testing.T, greeting, text string) {
 		var h hello
 		var m message

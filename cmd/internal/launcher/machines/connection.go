@@ -36,6 +36,46 @@ func (c connection) dial(host string, probes []int) {
 	c.run(tls.Client(conn, c.peers.tls.Load()), func() error { return c.peers.probe(host, probes) })
 }
 
+// filesProtocol is the name in the TLS handshake of a connection that fetches files. Links name no protocol.
+const filesProtocol = "tributary-files"
+
+func withFiles(config *tls.Config) *tls.Config {
+	config = config.Clone()
+	config.NextProtos = []string{filesProtocol}
+	return config
+}
+
+// ServeFiles sets the function that serves the connections of [Peers.DialFiles]. They are closed when it returns, and when
+// the exchange ends.
+func (p *Peers) ServeFiles(serve func(net.Conn)) { p.files.Store(&serve) }
+
+// DialFiles opens a second connection to the launcher on a host, with the same mutual TLS as the first.
+func (p *Peers) DialFiles(host string) (net.Conn, error) {
+	conn, err := p.dial(host, LauncherPort)
+	if err != nil {
+		return nil, err
+	}
+	return tls.Client(conn, withFiles(p.tls.Load())), nil
+}
+
+// answer serves a connection that another launcher has made.
+func (p *Peers) answer(conn *tls.Conn) {
+	defer conn.NetConn().Close()
+	defer context.AfterFunc(p.life, func() { conn.NetConn().Close() })()
+	ctx, cancel := context.WithTimeout(p.life, Silence)
+	defer cancel()
+	switch err := conn.HandshakeContext(ctx); {
+	case err != nil:
+	case conn.ConnectionState().NegotiatedProtocol != filesProtocol:
+		var c connection
+		p.call(func(a *agreement, now time.Duration) { c = p.newConnectionLocked(a.accept(now)) })
+		p.tickSoon()
+		c.run(conn, func() error { return nil })
+	case p.files.Load() != nil:
+		(*p.files.Load())(conn)
+	}
+}
+
 // run passes messages on until the link ends. It calls check when the other launcher has answered.
 func (c connection) run(conn *tls.Conn, check func() error) {
 	defer conn.NetConn().Close()

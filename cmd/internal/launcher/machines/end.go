@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // whileRunning returns the duty of a launcher that has a plan, and has not stopped the jobs yet.
@@ -29,12 +30,22 @@ func (a *agreement) whileRunning() (Duty, error) {
 		return a.recoverFrom(obstacle)
 	case a.phase != Starting:
 		return a.whileStaying()
+	case a.own.Interrupted && a.mayTakeCopies():
 	case a.own.Interrupted && a.cfg.UntilFinished:
 		return Return, nil
 	case v.Any(State.Ends):
 		return Exit, ErrOthersEnded
 	}
 	return Work, nil
+}
+
+// startLimit is how long machines with a signal wait for a launcher that is still starting.
+const startLimit = time.Minute
+
+// mayTakeCopies reports whether a launcher should finish its start although the run stops, because its server can then
+// take the checkpoint files of the machines that leave.
+func (a *agreement) mayTakeCopies() bool {
+	return a.view.HasMajority() && a.view.Any(State.HasNotice) && a.now-a.uninterrupted < startLimit
 }
 
 func (a *agreement) sharedError() error { return a.view.SharedError(a.cfg.Place) }

@@ -167,8 +167,8 @@ func (x *exchange) learnAll(all holders) {
 }
 
 func (x *exchange) hello() hello {
-	h := hello{Release: x.cfg.Release, List: x.cfg.List, Name: x.cfg.Name(), Job: x.cfg.Job, Age: x.now, Ends: x.own.Ends(),
-		Started: x.own.hasStarted(), Side: x.side()}
+	h := hello{Release: x.cfg.Release, List: x.cfg.List, Name: x.cfg.Name(), Job: x.cfg.Job, Age: x.now, Started: x.own.hasStarted(),
+		Ends: x.own.Ends() || x.own.Departs, Side: x.side(), Replaces: x.own.waitsAsReplacement() || x.view.Any(State.waitsAsReplacement)}
 	h.Runs = x.own.hasStarted() || x.view.Any(func(s State) bool { return s.hasStarted() && !s.Ends() })
 	if h.Runs {
 		h.Holders = slices.Clone(x.holders)
@@ -231,10 +231,12 @@ func (x *exchange) expire(now time.Duration) {
 		}
 	}
 	x.refresh()
+	if x.view.Any(State.hasStarted) || x.view.Any(State.waitsAsReplacement) {
+		x.disputes.dropLists()
+	}
 	switch {
 	case x.view.Any(State.hasStarted):
 		x.heardOfRun = now
-		x.disputes.dropLists()
 	case now-x.heardOfRun > findWithin && x.holders.latestTerm() > 0: // That launch has ended, so the list counts again.
 		x.former.retireAll(x.holders, now)
 		x.holders = holdersOf(x.cfg.List)
@@ -256,6 +258,11 @@ func (x *exchange) refresh() {
 			if s.compare(view[place]) > 0 && !s.Locked && !x.holders.replaced(place, s) {
 				view[place] = s
 			}
+		}
+	}
+	for place, s := range view {
+		if s.Departs {
+			view[place] = State{}
 		}
 	}
 	view[x.cfg.Place] = x.own

@@ -17,21 +17,23 @@ type hello struct {
 	Runs    bool // The sender has started, or hears a launcher that has.
 	Ends    bool // See [State.Ends].
 
-	Holders holders `json:",omitzero"` // set with Runs
-	Started bool    `json:",omitzero"` // The sender has had a plan.
-	LooksUp bool    `json:",omitzero"` // The sender only greets; see [exchange.lookUp].
+	Holders  holders `json:",omitzero"` // set with Runs
+	Started  bool    `json:",omitzero"` // The sender has had a plan.
+	LooksUp  bool    `json:",omitzero"` // The sender only greets; see [exchange.lookUp].
+	Replaces bool    `json:",omitzero"` // The sender is a waiting replacement that has met the run, or hears one.
 
 	Side     side `json:",omitzero"`
 	ToFormer bool `json:",omitzero"` // set with LooksUp; see [exchange.greetFormer]
 }
 
 // difference returns an error if the other launcher cannot be in one run with this one. Once a run has started,
-// its places count, and the entries of a list are only addresses.
+// its places count, and the entries of a list are only addresses. That stays so while a replacement waits for further ones,
+// whose addresses nobody knew when it was started.
 func (h hello) difference(other hello) error {
 	switch {
 	case h.Release != other.Release:
 		return fmt.Errorf("%s has version %s, and this machine has %s: install the same on all machines", other.Name, other.Release, h.Release)
-	case len(h.List) != len(other.List), !slices.Equal(h.List, other.List) && !h.Runs && !other.Runs:
+	case len(h.List) != len(other.List), !slices.Equal(h.List, other.List) && !h.Runs && !other.Runs && !h.Replaces && !other.Replaces:
 		place := 0
 		for h.entry(place) == other.entry(place) && place < len(h.List) {
 			place++

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // With --min-machines, a new store needs only a part of the list. The absent machines count as lost with their disks, so
@@ -24,14 +25,18 @@ func (v View) MinMachines() (needed int) {
 	return needed
 }
 
-// IsLeftOut reports whether the machine at a place is absent, and the store was made without it.
-func (v View) IsLeftOut(place int) bool {
-	return !v[place].isPresent() && v.Any(func(s State) bool { return slices.Contains(s.Plan.Without, place) })
-}
-
-// LeftOut returns the places for which [View.IsLeftOut] holds.
+// LeftOut returns the absent machines that a launch does not wait for: those without which its store was made, or all of
+// them if enough others are present and the run has no job yet.
 func (v View) LeftOut() []int {
-	return slices.DeleteFunc(v.In(Absent), func(place int) bool { return !v.IsLeftOut(place) })
+	absent := v.In(Absent)
+	if !v.knowsRun() && len(v)-len(absent) >= v.MinMachines() {
+		return absent
+	}
+	without := v[max(0, v.First(State.hasPlan))].Plan.Without
+	if absent = slices.DeleteFunc(absent, func(place int) bool { return !slices.Contains(without, place) }); len(absent) == 0 {
+		return nil
+	}
+	return absent
 }
 
 // whyNoPart returns why the present launchers may not make a new store without the others, or nil if they may. They need
@@ -68,7 +73,79 @@ func (m Machine) whyNoPart(v View) error {
 }
 
 func (m Machine) whyNoPartialRestore(v View) error {
-	return errors.New("the run has begun")
+	holder := v.First(func(s State) bool { return s.runWithJob() != 0 })
+	_, why := v.setbackWithoutStore()
+	switch lacking := v.Where(func(s State) bool { return s.isPresent() && !s.Recovers }); {
+	case holder < 0:
+		knows := v.First(func(s State) bool { return s.KnownRun != 0 })
+		return fmt.Errorf("%s has met a run of which no present machine has a checkpoint; to give that run up, delete machine-N/%s in all folders",
+			m.List[knows], MetFile)
+	case v[holder].LatestPlan().Size != len(v):
+		return errors.New("a list of another length needs all machines")
+	case why != nil:
+		return why
+	case lacking != nil:
+		return fmt.Errorf("a restore needs --until-finished, which the command on %s lacks", m.List.Names(lacking))
+	}
+	return nil
+}
+
+// setbackWithoutStore returns the greatest setback of a restore from the present machines, or why they may not do one.
+func (v View) setbackWithoutStore() (greatest Setback, _ error) {
+	run := v[max(0, v.First(func(s State) bool { return s.runWithJob() != 0 }))].runWithJob()
+	jobs := Inventories(v, run)
+	for _, s := range v { // Of some jobs, only the names may be left.
+		for _, seen := range s.Seen {
+			if !slices.ContainsFunc(jobs, func(i Inventory) bool { return i.Latest.Name == seen.Name }) && s.KnownRun == run {
+				jobs = append(jobs, Inventory{Latest: JobFiles{SeenJob: seen}})
+			}
+		}
+	}
+	if jobs == nil {
+		return Setback{}, errors.New("no present machine has a checkpoint")
+	}
+	for _, i := range jobs {
+		s := Setback{Job: i.Latest.Name, From: i.Latest.Step, To: i.Restorable()}
+		switch {
+		case i.Latest.Private:
+			return Setback{}, fmt.Errorf("job %q is private, and the absent machines may have spent more of its budget", s.Job)
+		case s.To == 0:
+			return Setback{}, fmt.Errorf("the present machines have no complete checkpoint of job %q", s.Job)
+		}
+		for _, x := range i.sources {
+			s.Took = max(s.Took, (time.Duration(max(s.From, s.To)-s.To) * x.files.StepTime).Round(time.Second))
+		}
+		if greatest.Job == "" || s.Took > greatest.Took {
+			greatest = s
+		}
+	}
+	return greatest, nil
+}
+
+// noteSetback brings [State.RestoreDue] up to date. The wait begins again whenever other steps would be lost.
+func (a *agreement) noteSetback() {
+	var s Setback
+	if a.own.MinMachines > 0 && !a.view.HasMajority() {
+		s, _ = a.view.setbackWithoutStore()
+	}
+	if s.Job != a.setback.Job || s.From != a.setback.From || s.To != a.setback.To {
+		a.setbackSince = a.now
+	}
+	a.setback = s
+	if due := s.Job != "" && a.now-a.setbackSince >= s.Wait(); due != a.own.RestoreDue {
+		a.update(func(s *State) { s.RestoreDue = due })
+	}
+}
+
+func (v View) isRestoreDue() bool { return v.Any(func(s State) bool { return s.RestoreDue }) }
+
+// mayGiveUpStore reports whether a launch has lost its majority, and the present machines could make a new store.
+func (a *agreement) mayGiveUpStore() bool {
+	v := a.view
+	if a.own.MinMachines == 0 || v.HasMajority() || v.Any(func(s State) bool { return s.Phase == Leaving || s.Ends() }) {
+		return false
+	}
+	return a.cfg.At(a.hosts).whyNoPart(v.withoutFlags()) == nil && (v.isRestoreDue() || !v.knowsRun())
 }
 
 // planWithPart returns the plan with a new store that this launcher makes for the present machines, or nil.
@@ -95,6 +172,9 @@ func (a *agreement) planWithPart(v View) *Plan {
 
 // hasWaitedForAbsent reports whether it is time to continue without the absent machines.
 func (a *agreement) hasWaitedForAbsent() bool {
+	if a.view.knowsRun() {
+		return a.view.isRestoreDue() && a.now-a.arrival >= patience && a.leavers() == nil
+	}
 	return a.now-a.arrival >= a.longWait()
 }
 
@@ -105,6 +185,9 @@ func (a *agreement) aboutPart(v View) string {
 	}
 	if why := a.cfg.At(a.hosts).whyNoPart(v); why != nil {
 		return fmt.Sprintf("; --min-machines does not apply, because %v", why)
+	}
+	if v.knowsRun() {
+		return fmt.Sprintf("; after %v the present machines restore job %q at step %d", a.setback.Wait(), a.setback.Job, a.setback.To)
 	}
 	return fmt.Sprintf("; the present machines start when no other has come for %v (--wait)", a.longWait())
 }

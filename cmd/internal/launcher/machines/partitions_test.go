@@ -33,13 +33,13 @@ func (w *world) split() {
 		list := slices.Clone(w.list)
 		var replaced []int
 		for place, host := range list {
-			if !slices.Contains(sides[side], host) && w.draw.IntN(2) == 0 {
+			if !slices.Contains(sides[side], host) && !slices.Contains(w.away, place) && w.draw.IntN(2) == 0 {
 				list[place] = w.newHost()
 				enter(side, list[place])
 				replaced = append(replaced, place)
 			}
 		}
-		if len(replaced) == len(list) { // The side has no machine of this launch, so it would be an unrelated one.
+		if len(replaced) == len(list)-len(w.away) { // The side has no machine of this launch, so it would be an unrelated one.
 			continue
 		}
 		for _, place := range replaced {
@@ -53,7 +53,7 @@ func (w *world) split() {
 func (w *world) checkSides() {
 	var writers []*launcher
 	for _, l := range w.launchers {
-		if !l.own.Trains() || !w.reachesStore(l) {
+		if !l.own.Trains() || l.own.Departs || !w.reachesStore(l) {
 			continue
 		}
 		for _, other := range writers {

@@ -20,8 +20,9 @@ type Peers struct {
 	began     time.Time
 	say       func(string, ...any)
 	listeners []net.Listener
-	tls       atomic.Pointer[tls.Config] // nil until the machine has the keys
-	wake      chan struct{}              // asks for a tick
+	tls       atomic.Pointer[tls.Config]     // nil until the machine has the keys
+	files     atomic.Pointer[func(net.Conn)] // see [Peers.ServeFiles]
+	wake      chan struct{}                  // asks for a tick
 	life      context.Context
 	end       context.CancelFunc
 	running   sync.WaitGroup
@@ -89,12 +90,23 @@ func (p *Peers) Finish(end End, failed bool) { p.change(func(a *agreement) { a.f
 
 // MeetAgain returns to the handshake, after the broker and the server have ended.
 func (p *Peers) MeetAgain(holds Holding) error {
-	p.ReleasePorts(BrokerPort, ServerPort, RoutePort)
-	if err := p.takePorts(LauncherPort); err != nil {
+	if err := p.retakePorts(); err != nil {
 		return err
 	}
 	p.change(func(a *agreement) { a.meetAgain(holds) })
 	return nil
+}
+
+// Depart makes the others count this launcher as absent, after the broker and the server have ended. It still hears them,
+// and serves its files.
+func (p *Peers) Depart() {
+	_ = p.retakePorts() // New launchers then find a port closed, and try again.
+	p.change((*agreement).depart)
+}
+
+func (p *Peers) retakePorts() error {
+	p.ReleasePorts(BrokerPort, ServerPort, RoutePort)
+	return p.takePorts(LauncherPort)
 }
 
 // Watch returns the status, and a channel that is closed when it has changed, or after a second.
@@ -219,10 +231,7 @@ func (p *Peers) accept(l net.Listener, port int) {
 		case port != LauncherPort || config == nil:
 			conn.Close()
 		default:
-			var c connection
-			p.call(func(a *agreement, now time.Duration) { c = p.newConnectionLocked(a.accept(now)) })
-			p.tickSoon()
-			p.running.Go(func() { c.run(tls.Server(conn, config), func() error { return nil }) })
+			p.running.Go(func() { p.answer(tls.Server(conn, withFiles(config))) })
 		}
 	}
 }

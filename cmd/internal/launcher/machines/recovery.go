@@ -52,6 +52,9 @@ func (a *agreement) lookForObstacle() error {
 		a.update(func(s *State) { s.Recovered = false })
 	}
 	grace, why := a.view.obstacle()
+	if why == nil && a.mayGiveUpStore() {
+		grace, why = patience, errStoreLost
+	}
 	if why == nil || why != a.obstacle {
 		a.obstacle = why
 		a.unobstructed = a.now

@@ -44,7 +44,7 @@ func (w *world) leaveOnlyOn(holders ...*launcher) {
 
 func (w *world) awaitSteps() {
 	w.t.Helper()
-	w.awaitTraining()
+	w.await("all machines to train", 2*time.Minute, w.trains)
 	from := w.job().step
 	w.await("a step", time.Minute, func() bool { return w.job().step > from && w.trains() })
 }
@@ -227,7 +227,8 @@ func TestCrashedLauncherWaitsForTheStepTimeout(t *testing.T) {
 
 // drawPlaces returns the launchers of any set of places that leaves one machine, in any order.
 func (w *world) drawPlaces() (drawn []*launcher) {
-	for _, place := range w.draw.Perm(len(w.list))[:1+w.draw.IntN(len(w.list)-1)] {
+	places := w.shuffledPlaces()
+	for _, place := range places[:1+w.draw.IntN(len(places)-1)] {
 		drawn = append(drawn, w.at(place))
 	}
 	return drawn

@@ -84,7 +84,7 @@ func (c *claim) voteBehind(first *claim) vote {
 	switch {
 	case c.state.Started == first.state.Started: // It may have connected again before its old link has expired.
 		return granted
-	case first.link.heard < c.link.opened+pingEvery, first.state.In(Leaving, Closing):
+	case first.link.heard < c.link.opened+pingEvery, first.state.In(Leaving, Closing), first.state.Departs:
 		return deferred
 	}
 	return denied

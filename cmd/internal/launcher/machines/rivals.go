@@ -42,7 +42,7 @@ func (s side) isRivalOf(other side) bool { return s.givesWayTo(other) || other.g
 
 // side returns the side of the launcher's plan or folder. Only the launcher itself can tell whether that trains.
 func (s State) side() side {
-	plan, hasJob := s.latestPlan(), s.runWithJob() != 0
+	plan, hasJob := s.LatestPlan(), s.runWithJob() != 0
 	if !s.hasPlan() && !hasJob {
 		return side{}
 	}
@@ -75,7 +75,7 @@ func (x *exchange) hear(other side) {
 
 // forgetSide forgets a side of which no launcher has been seen for a while.
 func (x *exchange) forgetSide() {
-	isHeard := func(s State) bool { return s.latestPlan().Store == x.heard.Store }
+	isHeard := func(s State) bool { return s.LatestPlan().Store == x.heard.Store }
 	if x.view.Any(isHeard) || slices.MaxFunc(x.holders, holder.compare).Store == x.heard.Store {
 		x.heardAt = x.now
 	} else if x.now-x.heardAt > findWithin {
@@ -94,7 +94,13 @@ func (x *exchange) meetsRival(own side, other hello) bool {
 	if own.givesWayTo(other.Side) {
 		x.giveWayTo(Rival{other.Name, other.Side})
 	}
-	return own.isRivalOf(other.Side)
+	return own.isRivalOf(other.Side) || x.hasLeft(other.Side)
+}
+
+// hasLeft reports whether a side is the one that this machine has just left. Its other launchers need a moment to do the
+// same, and would otherwise pass it back and forth.
+func (x *exchange) hasLeft(s side) bool {
+	return x.now < 2*Silence && s.givesWayTo(x.cfg.GaveWayTo.Side)
 }
 
 func (x *exchange) giveWayTo(r Rival) {
@@ -108,7 +114,7 @@ func (x *exchange) giveWayTo(r Rival) {
 // greeting. Its link then ends, and the next greeting decides.
 func (x *exchange) admits(s State) bool {
 	own := x.side()
-	if own.isRivalOf(s.side()) {
+	if own.isRivalOf(s.side()) || x.hasLeft(s.side()) {
 		return false
 	}
 	if own.givesWayTo(s.GivesWayTo.Side) {

@@ -12,9 +12,9 @@ import (
 
 // disturb draws one event, during which some pairs of machines may be cut off from each other.
 func (w *world) disturb() {
-	places := w.draw.Perm(len(w.list))
+	places := w.shuffledPlaces()
 	first, second := w.at(places[0]), w.at(places[1])
-	event := w.draw.IntN(13)
+	event := w.draw.IntN(16)
 	switch event {
 	case 0:
 		w.shiftList(places[0])
@@ -24,6 +24,9 @@ func (w *world) disturb() {
 		return
 	case 9:
 		w.partition()
+		return
+	case 13, 14, 15:
+		w.preemptReplacements()
 		return
 	case 10, 11, 12:
 		w.split()
@@ -63,6 +66,7 @@ func (w *world) disturb() {
 
 // shiftList ends all launchers, strikes a machine from the list, appends a new one, and starts them all.
 func (w *world) shiftList(place int) {
+	w.away = nil
 	for _, l := range w.launchers {
 		w.signal(l)
 	}
@@ -75,14 +79,21 @@ func (w *world) shiftList(place int) {
 func (w *world) recover() {
 	calm := w.now + 26*time.Second
 	known := slices.Clone(w.launchers)
-	w.await("all machines to train", 3*time.Minute, func() bool {
+	w.await("all machines to train", 4*time.Minute, func() bool {
+		if w.now > calm+30*time.Second {
+			w.removeStrays()
+		}
+		if w.away != nil && w.now > calm+90*time.Second {
+			w.checkNeedsAbsent()
+			w.away = nil
+		}
 		for _, l := range known {
 			if l.exited && !l.signalled && l.status.Duty == Exit && (l.status.Cause == nil || errors.Is(l.status.Cause, ErrOthersEnded)) {
 				w.fail("%s has ended with status 0", l.host)
 			}
 		}
 		place := w.draw.IntN(len(w.list))
-		if l := w.at(place); l == nil && w.draw.IntN(10) == 0 {
+		if l := w.at(place); l == nil && !slices.Contains(w.away, place) && w.draw.IntN(10) == 0 {
 			known = append(known, w.start(w.list, place))
 		} else if l != nil && w.find(func(x *launcher) bool { return x.host == w.list[place] }) == nil {
 			w.list[place] = l.host // The newcomer was refused.
@@ -100,10 +111,17 @@ func TestSeededSchedules(t *testing.T) {
 			if w.draw.IntN(3) == 0 {
 				w.storeEarlierRun()
 			}
-			w.startAll()
-			w.awaitTraining()
+			if w.draw.IntN(2) == 0 {
+				w.startWithPart()
+			} else {
+				w.startAll()
+				w.awaitTraining()
+			}
 			for range 4 {
 				w.disturb()
+				if w.draw.IntN(4) == 0 {
+					w.away = nil
+				}
 				w.recover()
 			}
 			w.job().end = []End{Finished, Stopped}[w.draw.IntN(2)] // The latter is `tributary stop`.

@@ -83,10 +83,15 @@ func (a *agreement) plan() (*Plan, error) {
 // withoutSpentFlags returns the view without --fresh and --from if the launch goes on, so that they have had their effect.
 func (v View) withoutSpentFlags() View {
 	if v.Any(State.waitsToResume) {
-		v = slices.Clone(v)
-		for place := range v {
-			v[place].Fresh, v[place].From = false, false
-		}
+		return v.withoutFlags()
+	}
+	return v
+}
+
+func (v View) withoutFlags() View {
+	v = slices.Clone(v)
+	for place := range v {
+		v[place].Fresh, v[place].From = false, false
 	}
 	return v
 }
@@ -139,6 +144,7 @@ func (a *agreement) adopt(plan Plan) {
 		s.Plan = plan
 		s.Store = plan.Store
 		s.Founders = founders
+		s.Replaces = false
 		s.KnownRun = 0
 		if v.withoutSpentFlags().Any(func(s State) bool { return s.runWithJob() == plan.Run }) {
 			s.KnownRun = plan.Run

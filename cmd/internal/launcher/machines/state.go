@@ -51,9 +51,15 @@ type State struct {
 	Reached   int  // the number of brokers' machines whose ports are open to it, and that grant it its place
 	Holds     Holding
 
-	MinMachines int   `json:",omitzero"` // --min-machines
-	KnownRun    int64 `json:",omitzero"` // the run that it has met, if that has a job
-	GivesWayTo  Rival `json:",omitzero"` // See [side.givesWayTo].
+	MinMachines int       `json:",omitzero"` // --min-machines
+	KnownRun    int64     `json:",omitzero"` // the run that it has met, if that has a job
+	Replaces    bool      `json:",omitzero"` // It is a new machine that has met a launcher of that run, and waits to take part.
+	Seen        []SeenJob `json:",omitzero"` // See [Met.Jobs].
+	Stock       Stock     `json:",omitzero"`
+	Fetched     int64     `json:",omitzero"` // counts the bytes that it has fetched
+	RestoreDue  bool      `json:",omitzero"` // The store has lacked its majority for as long as a restore would cost.
+	Departs     bool      `json:",omitzero"` // It has ended its parts after a signal, and counts as absent. It only serves its files.
+	GivesWayTo  Rival     `json:",omitzero"` // See [side.givesWayTo].
 
 	Plan       Plan          `json:",omitzero"`      // set after the phase Meeting
 	Founders   []int64       `json:",omitzero"`      // if it has made the plan: Started of the brokers' launchers at that time
@@ -126,8 +132,8 @@ func (s State) hasStarted() bool { return s.Term > 0 }
 
 func (s State) hasPlan() bool { return s.Plan.Size > 0 }
 
-// latestPlan returns the launcher's plan, or else the one in its folder.
-func (s State) latestPlan() Plan {
+// LatestPlan returns the launcher's plan, or else the one in its folder.
+func (s State) LatestPlan() Plan {
 	if s.hasPlan() {
 		return s.Plan
 	}
@@ -135,6 +141,8 @@ func (s State) latestPlan() Plan {
 }
 
 func (s State) waitsToResume() bool { return s.hasStarted() && s.Phase == Meeting }
+
+func (s State) waitsAsReplacement() bool { return s.Replaces && s.Phase == Meeting }
 
 func (s State) holder() holder { return holder{Host: s.Host, Term: s.Term, Store: s.Store} }
 
@@ -201,13 +209,14 @@ func (v View) Any(meets func(State) bool) bool { return v.First(meets) >= 0 }
 
 // Opener returns the place of the launcher that restores and resumes the jobs, or the machines that must first get
 // ready. An empty store needs all of them, since any one may have the checkpoints of a job that would else start over.
-// It does not need those without which it was made.
+// It does not need those of [View.LeftOut].
 func (v View) Opener(emptyStore bool) (place int, awaited []int) {
 	if place = v.First(func(s State) bool { return s.Stays() && s.Opens }); place >= 0 {
 		return place, nil
 	}
 	awaited = v.Where(func(s State) bool { return s.Phase == Starting || !s.Stays() && (emptyStore || s.HasBackup) })
-	if awaited = slices.DeleteFunc(awaited, v.IsLeftOut); len(awaited) == 0 {
+	leftOut := v.LeftOut()
+	if awaited = slices.DeleteFunc(awaited, func(place int) bool { return slices.Contains(leftOut, place) }); len(awaited) == 0 {
 		awaited = nil
 	}
 	backups := v.Where(func(s State) bool { return s.Stays() && s.HasBackup })

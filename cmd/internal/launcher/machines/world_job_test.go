@@ -12,6 +12,9 @@ type modelJob struct {
 	step  int
 	saved modelCheckpoint // the latest one; the zero value needs no files
 	known bool            // The store has the job.
+
+	run     int64
+	gaveWay bool
 }
 
 type modelCheckpoint struct {
@@ -28,6 +31,9 @@ type modelPart struct {
 type disk struct {
 	parts  []modelPart
 	backup modelCheckpoint
+
+	run, store int64           // of its decisions
+	latest     modelCheckpoint // according to them
 }
 
 const (
@@ -49,16 +55,16 @@ func (w *world) diskOf(l *launcher) *disk {
 
 func (w *world) jobOf(l *launcher) *modelJob {
 	if w.jobs[l.own.Plan.Store] == nil {
-		w.jobs[l.own.Plan.Store] = &modelJob{}
+		w.jobs[l.own.Plan.Store] = &modelJob{run: l.own.Plan.Run}
 	}
 	return w.jobs[l.own.Plan.Store]
 }
 
-// job returns the job in the latest store.
+// job returns the job in the run's latest store.
 func (w *world) job() *modelJob {
 	latest, job := int64(0), &modelJob{}
 	for store, j := range w.jobs {
-		if store > latest {
+		if store > latest && !j.gaveWay && (j.run == w.run || w.run == 0) {
 			latest, job = store, j
 		}
 	}
@@ -68,7 +74,7 @@ func (w *world) job() *modelJob {
 // serversWith returns the launchers whose servers are up, and can exchange files with l's server.
 func (w *world) serversWith(l *launcher) (servers []*launcher) {
 	for _, x := range w.launchers {
-		if x.own.Plan.Store == l.own.Plan.Store && x.own.hasPlan() && x.own.Phase != Starting && w.healed(l, x) <= w.now {
+		if x.own.Plan.Store == l.own.Plan.Store && x.own.hasPlan() && x.own.Phase != Starting && !x.own.Departs && w.healed(l, x) <= w.now {
 			servers = append(servers, x)
 		}
 	}
@@ -106,6 +112,7 @@ func (w *world) save(l *launcher) {
 	j.saved = modelCheckpoint{l.own.Plan.Store, j.step}
 	for _, x := range servers {
 		d := w.diskOf(x)
+		d.run, d.store, d.latest = j.run, l.own.Plan.Store, j.saved
 		d.parts = slices.DeleteFunc(d.parts, func(p modelPart) bool { return p.step < j.step-checkpointEvery })
 		if w.hasBroker(x) && !x.signalled && d.backup.step == 0 {
 			d.backup = j.saved
@@ -167,11 +174,14 @@ func (w *world) isKept(n int) bool {
 func (w *world) advanceJobs() {
 	var training []int64
 	for _, l := range w.launchers {
-		if !l.own.hasPlan() || l.own.Phase == Starting || l.wakes > w.now {
+		if !l.own.hasPlan() || l.own.Phase == Starting || l.own.Departs || l.wakes > w.now {
 			continue
 		}
 		w.copyPart(l)
 		j := w.jobOf(l)
+		if d := w.diskOf(l); j.known && w.reachesStore(l) {
+			d.run, d.store, d.latest = j.run, l.own.Plan.Store, j.saved
+		}
 		if !l.own.Trains() || !w.reachesStore(l) || j.end != "" {
 			continue
 		}
@@ -211,7 +221,11 @@ func (w *world) stopJob(l *launcher) End {
 func (w *world) openJob(l *launcher) bool {
 	j, servers := w.jobOf(l), w.serversWith(l)
 	if !j.known || !w.canRead(l, j.saved) {
-		if len(l.view.Where(State.Stays)) < len(w.list) || len(servers) < len(w.list) {
+		needed := len(w.list)
+		if !j.known && (l.own.KnownRun == 0 || w.restorable(servers) > 0) {
+			needed -= len(l.view.LeftOut())
+		}
+		if len(l.view.Where(State.Stays)) < needed || len(servers) < needed || slices.ContainsFunc(l.status.Launchers(), State.HasNotice) {
 			return false
 		}
 		j.known = true
@@ -219,7 +233,9 @@ func (w *world) openJob(l *launcher) bool {
 	}
 	w.log("%s resumes the job at step %d", l.host, j.saved.step)
 	j.step = j.saved.step
-	w.resumedAt = j.step
+	if j.run == w.run {
+		w.resumedAt = j.step
+	}
 	if j.end == Stopped {
 		j.end = ""
 	}
@@ -251,6 +267,7 @@ func (w *world) restore(l *launcher) (latest modelCheckpoint) {
 func (w *world) loseDisk(l *launcher) {
 	if !w.shared {
 		delete(w.disks, l.host)
+		delete(w.met, l.host)
 		delete(w.notes, w.folder(l.cfg.Machine))
 	}
 }

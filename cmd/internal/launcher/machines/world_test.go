@@ -1,6 +1,7 @@
 package machines
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -33,7 +34,11 @@ type world struct {
 	mostStores     int                 // that have trained at the same time
 	damagesBackups bool                // Local backups yield no parts.
 	copyTime       time.Duration       // how long a server needs to pass on one part
+	startTime      time.Duration       // how long a broker and a server need to start
+	away           []int               // the places whose machines have not come yet
+	met            map[string]Met      // by host
 	run            int64
+	secondRuns     int // the launchers that have joined one
 	history        []string
 }
 
@@ -50,6 +55,10 @@ type launcher struct {
 	signalled   bool
 	signalledAt time.Duration
 	copiedAt    time.Duration // when its server last passed on a part, or had none to pass on
+	admittedAt  time.Duration
+	fetchedAt   time.Duration // when it last fetched a file, or had none to fetch
+	fetched     int64         // by all launchers, as a departing one has last seen it
+	progressed  time.Duration // when that last changed
 	messages    int           // that it has sent and received
 	pings       int
 	dials       int
@@ -72,7 +81,7 @@ const instant = 50 * time.Millisecond
 
 func newWorld(t *testing.T, seed uint64, size int) *world {
 	w := &world{t: t, draw: rand.New(rand.NewPCG(seed, 0)), notes: map[string]Note{}, skews: map[string]time.Duration{},
-		disks: map[string]*disk{}, jobs: map[int64]*modelJob{},
+		disks: map[string]*disk{}, jobs: map[int64]*modelJob{}, met: map[string]Met{},
 		cuts: map[[2]string]time.Duration{}, config: Config{Wait: 30 * time.Second, Limit: 5 * time.Minute, UntilFinished: true}}
 	w.brokers = []int{1: 1, 2: 1, 3: 3, 4: 3, 5: 5}[min(size, 5)]
 	for range size {
@@ -85,7 +94,7 @@ func newWorld(t *testing.T, seed uint64, size int) *world {
 func (w *world) storeEarlierRun() {
 	w.brokers = min(w.brokers, 3)
 	w.run = 1
-	w.jobs[1] = &modelJob{known: true, end: Stopped}
+	w.jobs[1] = &modelJob{known: true, end: Stopped, run: 1}
 	plan := Plan{Run: 1, Store: 1, Size: len(w.list), Trainers: len(w.list), Ranks: 1}
 	for place := range w.list {
 		w.notes[w.folder(Machine{List: w.list, Place: place})] = Note{Plan: plan, End: Stopped, Term: 2}
@@ -134,7 +143,7 @@ func (w *world) holding(m Machine) (h Holding) {
 		}
 	}
 	h = latestHolding(notes)
-	h.Own, h.Store, h.Term = has, has && m.Place < w.brokers && own.Plan.Store == h.Plan.Store, own.Term
+	h.Own, h.Store, h.Term = has, own.Term > 0 && m.Place < w.brokers && own.Plan.Store == h.Plan.Store, own.Term
 	h.StoppedTerm = own.StoppedTerm
 	return h
 }
@@ -184,7 +193,7 @@ func (w *world) signal(l *launcher) {
 	if l.own.Stays() && l.status.Duty == Work {
 		l.update(func(s *State) { s.Phase = Leaving })
 	} else if l.own.In(Meeting, Starting) {
-		w.kill(l)
+		w.end(l)
 	} else {
 		l.update(func(s *State) { s.Notice = true })
 	}
@@ -295,7 +304,7 @@ func (w *world) step() {
 			}
 		}
 		if l.own.Term != l.term {
-			l.term = l.own.Term
+			l.term, l.admittedAt = l.own.Term, w.now
 			w.checkAdmission(l)
 			w.remember(l)
 		}
@@ -314,9 +323,12 @@ func (w *world) remember(l *launcher) {
 func (w *world) checkAdmission(l *launcher) {
 	w.log("%s gets place %d, with the store %d", l.host, l.cfg.Place, l.own.Plan.Store)
 	if w.run != 0 && w.run != l.own.Plan.Run {
-		w.fail("%s has started the run over", l.host)
+		w.checkSecondRun(l)
+		return
 	}
-	w.run = l.own.Plan.Run
+	if !l.own.Plan.BeganWithPart { // Otherwise two plans may compete, until one has a job.
+		w.run = l.own.Plan.Run
+	}
 	if got := l.own.Plan.BrokerCount(); got != w.brokers || l.view.Brokers() != got {
 		w.fail("%s plans %d brokers and counts %d, want %d", l.host, got, l.view.Brokers(), w.brokers)
 	}
@@ -338,7 +350,7 @@ func (w *world) checkAdmission(l *launcher) {
 
 // reachesBroker reports whether b runs a broker of l's store, and l reaches it.
 func (w *world) reachesBroker(l, b *launcher) bool {
-	return w.hasBroker(b) && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now
+	return w.hasBroker(b) && !b.own.Departs && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now
 }
 
 // reachesStore reports whether a launcher reaches a majority of its plan's brokers.
@@ -358,11 +370,20 @@ func (w *world) obey(l *launcher) {
 	if l.own.hasPlan() {
 		w.remember(l)
 	}
+	w.fetch(l)
+	w.listFiles(l)
+	if l.own.Job != "" {
+		delete(w.met, l.host)
+	} else if l.status.Accepted && l.own.KnownRun != 0 && l.own.isNew() {
+		w.met[l.host] = Met{Run: l.own.KnownRun, Replaces: l.own.Replaces}
+	}
 	switch duty := l.status.Duty; {
-	case duty == Exit:
-		w.kill(l)
-	case duty == HandOver && w.hasCopies(l):
-		w.kill(l)
+	case l.own.Departs:
+		w.serveFiles(l)
+	case duty == Exit && l.own.GivesWayTo.Host != "":
+		w.giveWay(l)
+	case duty == Exit, duty == HandOver && w.hasCopies(l):
+		w.end(l)
 	case duty == Copy && w.hasCopies(l):
 		l.update(func(s *State) { s.Copied = true })
 	case duty == HandOver, duty == Copy:
@@ -371,11 +392,14 @@ func (w *world) obey(l *launcher) {
 		l.meetAgain(w.holding(l.cfg.Machine))
 	case l.own.Locked && w.find(holdsLock) == nil:
 		l.update(func(s *State) { s.Locked, s.Holds = false, w.holding(l.cfg.Machine) })
+		if met := w.met[l.host]; met.Run != 0 && l.own.isNew() {
+			l.update(func(s *State) { s.KnownRun, s.Replaces = met.Run, met.Replaces })
+		}
 	case duty == Stop && (!l.view.HasMajority() || l.view.Any(func(s State) bool { return s.LacksParts })):
-		l.finish("", false)
+		l.finish("", l.own.Error != "")
 	case duty == Wait || !w.reachesStore(l):
 	case duty == Stop:
-		l.finish(w.stopJob(l), false)
+		l.finish(w.stopJob(l), l.own.Error != "")
 	default:
 		w.work(l)
 	}
@@ -384,12 +408,14 @@ func (w *world) obey(l *launcher) {
 func (w *world) work(l *launcher) {
 	opener, awaited := l.view.Opener(!w.jobOf(l).known)
 	switch phase := l.own.Phase; {
+	case phase == Starting && w.now < l.admittedAt+w.startTime:
 	case phase == Starting:
 		l.update(func(s *State) { s.Phase = Ready })
 	case phase == Ready && l.view.Any(func(s State) bool { return s.Job != "" }):
 		l.update(func(s *State) { s.Phase, s.Job = Training, "fit" })
 	case phase == Ready && opener == l.cfg.Place && awaited == nil:
 		if w.openJob(l) {
+			w.run = cmp.Or(w.run, l.own.Plan.Run)
 			l.update(func(s *State) { s.Opens, s.Job, s.KnownRun = true, "fit", s.Plan.Run })
 		}
 	case phase == Training && w.jobOf(l).end != "":
@@ -412,11 +438,12 @@ func (w *world) await(what string, within time.Duration, holds func() bool) {
 	}
 }
 
-// trains reports whether each place has one launcher, which trains with the same store and hears all others.
+// trains reports whether each place that is not away has one launcher, which trains with the same store and hears all others.
 func (w *world) trains() bool {
-	return w.job().end == "" && len(w.launchers) == len(w.list) && w.find(func(l *launcher) bool {
+	present := len(w.list) - len(w.away)
+	return w.job().end == "" && len(w.launchers) == present && w.find(func(l *launcher) bool {
 		first := w.launchers[0]
-		return len(l.view.In(Training)) < len(w.list) || l.status.Duty != Work || l.stale || l.own.Reached < w.brokers ||
+		return len(l.view.In(Training)) < present || l.status.Duty != Work || l.stale || l.own.Reached < w.brokers-w.brokersAway() ||
 			l.own.LacksParts || l.own.Plan.Store != first.own.Plan.Store || !slices.Equal(l.hosts, first.hosts)
 	}) == nil
 }

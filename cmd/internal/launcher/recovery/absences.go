@@ -158,6 +158,10 @@ func waitForBrokers(s machines.Status) watch.Wait {
 	switch {
 	case lacking <= 0:
 		return watch.Wait{}
+	case lacking > len(candidates) && v.MinMachines() < len(v):
+		return watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, absent),
+			Text: fmt.Sprintf("some of %s, because the brokers' store is lost, and a new one needs %d machines, with %d of the first %d",
+				s.Hosts.Names(absent), v.MinMachines(), v.Majority(), len(brokers))}
 	case lacking > len(candidates):
 		return watch.Wait{Kind: watch.ForBroker, Names: hostsAt(s, absent),
 			Text: s.Hosts.Names(absent) + ", because the brokers' store is lost, and a new one needs all machines"}

@@ -83,7 +83,11 @@ func describeBackup(b *export.BackupReader, host string) machines.LocalBackup {
 // announce records a job's local backup, or with the zero value that there is none, and tells the other launchers.
 func (k *LocalBackups) announce(name string, b machines.LocalBackup) {
 	k.file(name).LocalBackup = b
-	k.m.Peers.Update(func(s *machines.State) {
+	k.m.announceBackup(name, b)
+}
+
+func (m Machine) announceBackup(name string, b machines.LocalBackup) {
+	m.Peers.Update(func(s *machines.State) {
 		s.Backups = slices.DeleteFunc(slices.Clone(s.Backups), func(old machines.LocalBackup) bool { return old.Job == name })
 		if b.Job != "" {
 			s.Backups = append(s.Backups, b)
@@ -220,7 +224,11 @@ func (k *LocalBackups) write(ctx context.Context, c Cluster, name string, progre
 	}
 	defer files.Close()
 	path := k.path(name)
-	if err := makeRoom(filepath.Dir(path), files.Files); err != nil {
+	var size int64
+	for _, f := range files.Files {
+		size += f.Size
+	}
+	if err := makeRoom(filepath.Dir(path), size); err != nil {
 		return err
 	}
 	if err := checkpoint.WriteFileFrom(path, func(w io.Writer) error { return export.Backup(ctx, files, stored.Value, w) }); err != nil {
@@ -230,16 +238,13 @@ func (k *LocalBackups) write(ctx context.Context, c Cluster, name string, progre
 	return nil
 }
 
-// makeRoom creates the folder, and returns an error unless its disk has room for the files, and then still for the
-// server's next checkpoint. A write that fills the disk would make the broker and the server fail too.
-func makeRoom(dir string, files []admin.CheckpointFile) error {
+// makeRoom creates the folder, and returns an error unless its disk has room for a file of that size, and then still for
+// the server's next checkpoint. A write that fills the disk would make the broker and the server fail too.
+func makeRoom(dir string, size int64) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	var needed int64
-	for _, f := range files {
-		needed += 2 * f.Size
-	}
+	needed := 2 * size
 	if free, known := freeBytes(dir); known && free < uint64(needed) {
 		return fmt.Errorf("%s needs %s free: %w", dir, measure.FormatBytes(needed), syscall.ENOSPC)
 	}

@@ -12,17 +12,10 @@ import (
 
 // This file decides which machines write local backups, and when.
 
-const (
-	mostKeepers = 8
-	// turnPatience is how long a machine waits for the backups of others, whose disks may hang.
-	turnPatience = 15 * time.Minute
-)
+// turnPatience is how long a machine waits for the backups of others, whose disks may hang.
+const turnPatience = 15 * time.Minute
 
-// isKeeper reports whether this is one of the first machines that have had no signal.
-func (k *LocalBackups) isKeeper() bool {
-	keeps := func(s machines.State) bool { return s.Phase != machines.Absent && !s.HasNotice() }
-	return len(k.m.view()[:k.m.Place].Where(keeps)) < mostKeepers
-}
+func (k *LocalBackups) isKeeper() bool { return k.m.view().IsKeeper(k.m.Place) }
 
 // Run keeps each job's first checkpoint, and then one every hour, while the machine works.
 func (k *LocalBackups) Run(ctx context.Context, c Cluster) {

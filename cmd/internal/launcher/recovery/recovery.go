@@ -7,6 +7,7 @@
 //   - [BackupFile] reads the backup that --from names.
 //   - [LocalBackups] keeps a backup of each job on up to eight machines.
 //   - [Departure] lets a machine that got a signal leave only when the others have its files.
+//   - [Keeper] fetches checkpoints for a machine that waits, and serves them when no server runs.
 //   - [Requests] takes jobs back to earlier checkpoints.
 //   - [Quarantine] resumes a job without the only machine whose gradient was not finite.
 //   - [Monitor] gives the launchers the facts from which they decide to give up a launch.

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type Restorer struct {
 	c        Cluster
 	file     *BackupFile
 	began    time.Time
+	isNew    bool                     // The store had no job when the launch began.
 	restored map[string]*ledger.State // by job, the decisions before its restore
 }
 
@@ -34,20 +36,59 @@ func NewRestorer(m Machine, c Cluster, file *BackupFile) *Restorer {
 
 // Restore restores the jobs that the store lacks or that have lost parts, and applies --from.
 func (r *Restorer) Restore(ctx context.Context) error {
-	if err := r.withdrawUnreadable(ctx); err != nil {
+	jobs, err := r.c.jobs(ctx)
+	if err != nil {
+		return err
+	}
+	r.isNew = len(jobs) == 0
+	if err := r.withdrawUnreadable(ctx, jobs); err != nil {
 		return err
 	}
 	folders := newSurvey(r.c.Servers.Ask)
-	err := r.restoreJobs(ctx, folders)
-	for errors.Is(err, restore.ErrIncomplete) && r.expectsMachines() {
+	err = r.restoreJobs(ctx, folders)
+	for errors.Is(err, restore.ErrIncomplete) && r.expectsMachines() || err == nil && r.awaitsLostJob() {
 		if err = r.awaitArrival(ctx); err == nil {
 			err = r.restoreJobs(ctx, folders)
 		}
 	}
 	if r.m.state().HasBackup && !errors.Is(err, ErrOtherDuty) { // The backup may replace a job that cannot be restored.
-		return r.restoreFile(ctx, folders)
+		err = r.restoreFile(ctx, folders)
+	}
+	if err == nil {
+		r.tellLostJobs()
 	}
 	return err
+}
+
+// lostJobs returns the jobs that a launcher has seen, and that a new store still lacks.
+func (r *Restorer) lostJobs() (lost []machines.SeenJob) {
+	if !r.isNew {
+		return nil
+	}
+	for _, s := range r.m.view() {
+		lost = append(lost, s.Seen...)
+	}
+	lost = slices.DeleteFunc(lost, func(j machines.SeenJob) bool { return r.restored[j.Name] != nil })
+	slices.SortFunc(lost, func(a, b machines.SeenJob) int { return cmp.Or(cmp.Compare(a.Name, b.Name), b.Compare(a)) })
+	return slices.CompactFunc(lost, func(a, b machines.SeenJob) bool { return a.Name == b.Name })
+}
+
+// awaitsLostJob reports whether the scripts would start a job over whose files an absent machine may have.
+func (r *Restorer) awaitsLostJob() bool {
+	v := r.m.view()
+	hasNothing := r.isNew && len(r.restored) == 0 && v[r.m.Place].KnownRun != 0
+	return (hasNothing || len(r.lostJobs()) > 0) && v.Any(isAway) && !v[r.m.Place].HasBackup
+}
+
+func (r *Restorer) tellLostJobs() {
+	for _, j := range r.lostJobs() {
+		if j.Step > 0 {
+			r.tell(fmt.Sprintf("warning: job %q starts over, because its checkpoint at step %d was lost with the machines that had it", j.Name, j.Step))
+		}
+		if j.Private {
+			r.tell(fmt.Sprintf("warning: job %q is private and starts over, so the budget that it has spent is no longer counted", j.Name))
+		}
+	}
 }
 
 // expectsMachines reports whether a restore that has found no complete checkpoint should wait for absent machines. The
@@ -61,8 +102,9 @@ func (r *Restorer) expectsMachines() bool {
 func (r *Restorer) awaitArrival(ctx context.Context) error {
 	r.m.shareLack(true, machines.Setback{})
 	defer r.m.shareLack(false, machines.Setback{})
-	servers := r.m.servers()
+	servers, line := r.m.servers(), machines.WaitingLine{Say: r.m.Say}
 	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {
+		line.Show(s.Hosts.Names(s.View.Where(isAway)) + ", because the present machines have no complete checkpoint")
 		return s.Duty != machines.Work || !s.View.Any(isAway) || !slices.Equal(servers, r.m.servers())
 	})
 	if s.Duty != machines.Work {
@@ -72,9 +114,8 @@ func (r *Restorer) awaitArrival(ctx context.Context) error {
 }
 
 // withdrawUnreadable takes the jobs whose latest checkpoint has lost parts out of the store, so that they are restored.
-func (r *Restorer) withdrawUnreadable(ctx context.Context) error {
+func (r *Restorer) withdrawUnreadable(ctx context.Context, jobs []*localrun.History) (err error) {
 	defer r.m.shareLack(false, machines.Setback{})
-	jobs, err := r.c.jobs(ctx)
 	for _, j := range jobs {
 		if err == nil {
 			err = r.withdrawIfUnreadable(ctx, j.Record.Name)
@@ -228,9 +269,11 @@ func (r *Restorer) awaitUnpacked(ctx context.Context, b machines.LocalBackup) (b
 
 // plan asks the servers for the jobs that the store lacks. It asks again if a machine fails meanwhile.
 func (r *Restorer) plan(ctx context.Context, folders *survey) ([]admin.Restoration, error) {
-	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
-	defer cancel()
 	for {
+		if err := r.awaitLeavers(ctx); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, follow.Silence)
 		servers := r.m.servers()
 		attempt, done := machines.Until(ctx, r.m.Peers, func(machines.Status) error {
 			if !slices.Equal(servers, r.m.servers()) {
@@ -239,11 +282,23 @@ func (r *Restorer) plan(ctx context.Context, folders *survey) ([]admin.Restorati
 			return nil
 		})
 		all, err := r.planWith(attempt, folders, servers)
-		again := err != nil && attempt.Err() != nil && ctx.Err() == nil
-		if done(); !again {
+		again := attempt.Err() != nil && ctx.Err() == nil
+		done()
+		if cancel(); !again {
 			return all, err
 		}
 	}
+}
+
+// awaitLeavers waits while machines with a signal pass on their files, which a new store knows nothing about.
+func (r *Restorer) awaitLeavers(ctx context.Context) error {
+	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {
+		return !r.isNew || s.Duty != machines.Work || !slices.ContainsFunc(s.Launchers(), machines.State.HasNotice)
+	})
+	if r.isNew && s.Duty != machines.Work {
+		return ErrOtherDuty
+	}
+	return ctx.Err()
 }
 
 // planWith asks the given servers, and repeats that after an error for as long as a failed machine can go unnoticed. A

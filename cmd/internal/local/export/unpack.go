@@ -175,14 +175,30 @@ func (b *BackupReader) Unpack(dir string) error {
 			return err
 		}
 	}
-	for k := range b.parts {
-		for _, name := range []string{checkpoint.MarkerName(k), checkpoint.FileName(ledger.Part{Cut: b.Checkpoint, Shard: k})} {
-			if err := checkpoint.WriteFileFrom(filepath.Join(dir, name), func(w io.Writer) error { return b.read(name, 1<<62, w) }); err != nil {
-				return err
-			}
+	for _, name := range b.partNames() {
+		if err := checkpoint.WriteFileFrom(filepath.Join(dir, name), func(w io.Writer) error { return b.read(name, 1<<62, w) }); err != nil {
+			return err
 		}
 	}
 	return b.checkManifest()
+}
+
+// Verify reads the rest of the backup, and returns an error if [BackupReader.Unpack] would find it damaged.
+func (b *BackupReader) Verify() error {
+	for _, name := range b.partNames() {
+		if err := b.read(name, 1<<62, io.Discard); err != nil {
+			return err
+		}
+	}
+	return b.checkManifest()
+}
+
+// partNames returns the entries between the decisions and the manifest.
+func (b *BackupReader) partNames() (names []string) {
+	for k := range b.parts {
+		names = append(names, checkpoint.MarkerName(k), checkpoint.FileName(ledger.Part{Cut: b.Checkpoint, Shard: k}))
+	}
+	return names
 }
 
 // checkManifest reads the end of the backup, and compares the entries with the manifest.

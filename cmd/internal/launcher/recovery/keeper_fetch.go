@@ -1,0 +1,311 @@
+package recovery
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/node/metrics"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/launcher/machines"
+	"tributary/cmd/internal/local/export"
+	"tributary/cmd/internal/local/rundir"
+	"tributary/ledger"
+)
+
+// admissionTime is how long a launcher waits before it fetches from a run that goes on, and will usually admit it at once.
+const admissionTime = 2 * time.Second
+
+// fetcher does the fetches of [machines.Status.Fetches], one at a time.
+type fetcher struct {
+	*Keeper
+	began    time.Time
+	bytes    atomic.Int64
+	paused   map[machines.Fetch]time.Time // until when a fetch is not repeated
+	failures int                          // since the last success
+	requests map[localrun.Request]string  // the hosts from which the folder's requests came
+}
+
+func newFetcher(k *Keeper) *fetcher {
+	return &fetcher{Keeper: k, began: time.Now(), paused: map[machines.Fetch]time.Time{}, requests: map[localrun.Request]string{}}
+}
+
+func (f *fetcher) run(ctx context.Context) {
+	for {
+		var next machines.Fetch
+		machines.Await(ctx, f.m.Peers, func(s machines.Status) (found bool) {
+			f.withdrawRequests(s)
+			next, found = f.next(s)
+			return found
+		})
+		if ctx.Err() != nil {
+			return
+		}
+		f.attempt(ctx, next)
+		f.refresh()
+	}
+}
+
+// pauseKey leaves out what changes with each decision of a running job.
+func pauseKey(x machines.Fetch) machines.Fetch {
+	if x.Backup != (ledger.CheckpointID{}) || x.Part != (ledger.Part{}) {
+		x.Job.Progress, x.Job.Step = ledger.Progress{}, 0
+	}
+	return x
+}
+
+func (f *fetcher) next(s machines.Status) (_ machines.Fetch, found bool) {
+	if time.Since(f.began) < admissionTime && s.View.GoesOn() {
+		return machines.Fetch{}, false
+	}
+	maps.DeleteFunc(f.paused, func(_ machines.Fetch, until time.Time) bool { return time.Now().After(until) })
+	for _, x := range s.Fetches(f.m.Place) {
+		if _, pauses := f.paused[pauseKey(x)]; !pauses && f.locks.Mark() {
+			return x, true
+		}
+	}
+	return machines.Fetch{}, false
+}
+
+// attempt does a fetch for as long as it is wanted. A failure only causes a warning.
+func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
+	told := time.Now()
+	ctx, done := machines.Until(ctx, f.m.Peers, func(s machines.Status) error {
+		if time.Since(told) >= time.Second { // Launchers with a signal wait only while they see progress.
+			told = time.Now()
+			f.m.Peers.Update(func(s *machines.State) { s.Fetched = f.bytes.Load() })
+		}
+		own := s.View[f.m.Place]
+		serverTakesOver := own.Phase != machines.Meeting && !slices.ContainsFunc(s.Launchers(), machines.State.HasNotice)
+		if own.HasNotice() || serverTakesOver {
+			return context.Canceled
+		}
+		return nil
+	})
+	defer done()
+	err := f.fetch(ctx, x)
+	pause := time.Second
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		f.failures = 0
+		f.m.Peers.Update(func(s *machines.State) { s.Fetched = f.bytes.Load() })
+	case f.failures > 1 || errors.Is(err, syscall.ENOSPC): // The first failures are usually those of a machine that has just left.
+		f.m.Say("warning: this machine cannot fetch the checkpoint of job %q from %s: %v", x.Job.Name, x.From, err)
+		pause = backupRetry
+	default:
+		f.failures++
+	}
+	f.paused[pauseKey(x)] = time.Now().Add(pause)
+}
+
+func (f *fetcher) fetch(ctx context.Context, x machines.Fetch) error {
+	hasRecord := f.hasRecord(x.Job)
+	if x.Part != (ledger.Part{}) && hasRecord {
+		return f.fetchPart(ctx, x)
+	}
+	var r jobRecord
+	err := f.download(ctx, x.RecordFrom, fileRequest{Job: x.Job.Name, Submission: x.Job.Submission}, func(_ fileAnswer, in io.Reader) error {
+		return json.NewDecoder(io.LimitReader(in, maxRecord)).Decode(&r)
+	})
+	if err != nil {
+		return err
+	}
+	if x.Backup == (ledger.CheckpointID{}) {
+		if err := f.install(x, r); err != nil || x.Part == (ledger.Part{}) {
+			return err
+		}
+		return f.fetchPart(ctx, x)
+	}
+	if err := f.fetchBackup(ctx, x); err != nil {
+		return err
+	}
+	if err := f.install(x, r); err != nil {
+		return err
+	}
+	backup := f.m.describeLocalBackup(x.Job.Name)
+	f.m.announceBackup(x.Job.Name, backup)
+	f.m.Say("this machine has fetched the backup of job %q at step %d from %s", x.Job.Name, backup.Step, x.From)
+	return nil
+}
+
+func (f *fetcher) hasRecord(j machines.SeenJob) bool {
+	rec, err := export.JobIn(f.m.Folder.Job(j.Name))
+	return err == nil && rec.SubmissionID() == j.Submission
+}
+
+// download sends a request to a host, and passes the answer and the file to use.
+func (f *fetcher) download(ctx context.Context, host string, q fileRequest, use func(fileAnswer, io.Reader) error) error {
+	raw, err := f.files.DialFiles(host)
+	if err != nil {
+		return err
+	}
+	defer raw.Close() // All that counts has been read.
+	defer context.AfterFunc(ctx, func() { raw.Close() })()
+	conn := progressing{raw, &f.bytes}
+	if err := json.NewEncoder(conn).Encode(q); err != nil {
+		return err
+	}
+	in := bufio.NewReaderSize(conn, 64<<10)
+	line, err := in.ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	var answer fileAnswer
+	if err := json.Unmarshal(line, &answer); err != nil {
+		return err
+	}
+	if answer.Error != "" {
+		return errors.New(answer.Error)
+	}
+	return use(answer, io.LimitReader(in, answer.Size))
+}
+
+// fetchBackup replaces the job's local backup, unless the new one is damaged.
+func (f *fetcher) fetchBackup(ctx context.Context, x machines.Fetch) error {
+	path := export.LocalBackupPath(f.m.Folder.Dir, x.Job.Name)
+	return f.download(ctx, x.From, fileRequest{Job: x.Job.Name, Submission: x.Job.Submission, Backup: true}, func(a fileAnswer, in io.Reader) error {
+		if err := makeRoom(filepath.Dir(path), a.Size); err != nil {
+			return err
+		}
+		return checkpoint.WriteFileFrom(path, func(w io.Writer) error {
+			b, err := export.OpenBackup(io.TeeReader(in, w), func(string) {})
+			if err != nil {
+				return err
+			}
+			if b.Record.SubmissionID() != x.Job.Submission || b.Checkpoint.Compare(x.Backup) < 0 {
+				return errors.New("it has another backup by now")
+			}
+			return b.Verify()
+		})
+	})
+}
+
+// fetchPart adds a part to the server's folder. The server verifies it like its own.
+func (f *fetcher) fetchPart(ctx context.Context, x machines.Fetch) error {
+	dir := f.m.Folder.Job(x.Job.Name)
+	return f.download(ctx, x.From, fileRequest{Job: x.Job.Name, Submission: x.Job.Submission, Part: x.Part}, func(a fileAnswer, in io.Reader) error {
+		if err := makeRoom(dir, a.Size); err != nil {
+			return err
+		}
+		if marker := filepath.Join(dir, checkpoint.MarkerName(x.Part.Shard)); a.Marker != nil && !rundir.Exists(marker) {
+			if err := checkpoint.WriteFile(marker, a.Marker); err != nil {
+				return err
+			}
+		}
+		return checkpoint.WriteFileFrom(filepath.Join(dir, checkpoint.FileName(x.Part)), func(w io.Writer) error {
+			_, err := io.CopyN(w, in, a.Size)
+			return err
+		})
+	})
+}
+
+// install puts a job's record and decisions into the server's folder. Once the launcher has a plan, that folder belongs to
+// the server, and only gets jobs that it lacks.
+func (f *fetcher) install(x machines.Fetch, r jobRecord) error {
+	decided, err := ledger.DecodeRecord(r.Decided)
+	if err != nil {
+		return err
+	}
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	own, dir := f.m.state(), f.m.Folder.Job(x.Job.Name)
+	switch {
+	case r.Plan.Run != own.KnownRun:
+		return errors.New("it has another run by now")
+	case own.Phase != machines.Meeting && rundir.Exists(dir):
+		return nil
+	case own.Phase != machines.Meeting:
+		return f.create(dir, r.Label, decided)
+	}
+	if err := f.m.Folder.Enrol(r.Plan); err != nil {
+		return err
+	}
+	if old, missing := localrun.HistoryIn(dir); missing != nil || old.Record.SubmissionID() < x.Job.Submission {
+		err = f.create(dir, r.Label, decided)
+	} else if decided.Progress().Compare(old.State.Progress()) > 0 {
+		err = writeRecord(dir, r.Label, decided)
+	}
+	return errors.Join(err, f.takeRequest(r.Request, x.RecordFrom), f.announceFolder())
+}
+
+// create makes the folder of a job appear at once. It replaces that of a deleted job with the same name.
+func (f *fetcher) create(dir string, label []byte, decided *ledger.Record) error {
+	draft := filepath.Join(f.m.Folder.Launcher(), "fetched-job")
+	if err := errors.Join(os.RemoveAll(draft), writeRecord(draft, label, decided), os.MkdirAll(filepath.Dir(dir), 0o755)); err != nil {
+		return err
+	}
+	if old, err := export.JobIn(dir); err == nil && !export.HasJob(draft, old) {
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+	}
+	return os.Rename(draft, dir)
+}
+
+// writeRecord durably adds the sum of later decisions to the journal in a job's folder, and replaces the job's record.
+func writeRecord(dir string, label []byte, decided *ledger.Record) error {
+	if err := (&metrics.Journal{Dir: dir}).Add(decided); err != nil {
+		return err
+	}
+	journal, err := os.OpenFile(filepath.Join(dir, metrics.DecisionsFile), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(journal.Sync(), journal.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", journal.Name(), err)
+	}
+	return checkpoint.WriteFile(filepath.Join(dir, export.LabelFile), label)
+}
+
+// takeRequest copies a request to go back, which would else be lost with the machine on which it was made.
+func (f *fetcher) takeRequest(q localrun.Request, from string) error {
+	if q.Time <= f.m.requestFor(q.Job).Time {
+		return nil
+	}
+	f.requests[q] = from
+	return (&localrun.Run{Dir: f.m.Folder.Dir}).WriteRequest(q)
+}
+
+// withdrawRequests removes the copies of requests that were withdrawn on their machines.
+func (f *fetcher) withdrawRequests(s machines.Status) {
+	for q, host := range f.requests {
+		lacks := func(files machines.JobFiles) bool { return files.Name == q.Job && files.Request != q }
+		if !s.View.Any(func(s machines.State) bool { return s.Host == host && slices.ContainsFunc(s.Stock.Jobs, lacks) }) {
+			continue
+		}
+		delete(f.requests, q)
+		if f.m.requestFor(q.Job) != q {
+			continue
+		}
+		if err := errors.Join((&localrun.Run{Dir: f.m.Folder.Dir}).Withdraw(q.Job), f.announceFolder()); err != nil {
+			f.m.Say("warning: this machine keeps a request to go back that %s has withdrawn: %v", host, err)
+		}
+	}
+}
+
+// announceFolder tells the other launchers what the folder holds now, unless they have already made their plan.
+func (f *fetcher) announceFolder() error {
+	notes, err := f.m.Folder.Notes()
+	if err != nil {
+		return err
+	}
+	holds := f.m.Folder.Holding(notes)
+	f.m.Peers.Update(func(s *machines.State) {
+		if s.Phase == machines.Meeting {
+			s.Holds = holds
+		}
+	})
+	return nil
+}
