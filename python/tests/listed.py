@@ -153,6 +153,23 @@ class Machines(Launch):
                     socket.create_server(("127.0.0.1", port + offset)).close()
                 return port
 
+    def network(self):
+        """Returns the start of a command that runs in a new network namespace."""
+        holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.addCleanup(holder.communicate)
+        holder.stdout.readline()
+        return ["nsenter", f"--target={holder.pid}", "--net"]
+
+    def ip(self, side, line):
+        subprocess.run([*side, "ip", *line.split()], check=True)
+
+    def connect(self, near, far):
+        """Links two namespaces by the device `wire`. Each comes with the last numbers of its addresses in 10.9.0.0/24."""
+        self.ip(near[0], f"link add wire type veth peer name wire netns {far[0][1].split('=')[1]}")
+        for side, numbers in near, far:
+            for line in *(f"address add 10.9.0.{n}/24 dev wire" for n in numbers), "link set lo up", "link set wire up":
+                self.ip(side, line)
+
     def _start(self, i, home, *flags):
         command = [*self.program, "run", "--python", sys.executable, *flags, str(self.dir / "fit.py"), *self.arguments]
         log = self.dir / f"launch-{len(self.all)}-machine-{i}.log"

@@ -123,7 +123,7 @@ class LastSave(Machines):
         self.leader()
         self.says(run, "the job has ended; waiting for")  # The launcher now knows of the leader.
         run.terminate()
-        self.says(run, "waiting for its leading process to save")
+        self.says(run, "waiting for its leader to save")
         (self.dir / "go").touch()
         self.ends([run], 128 + signal.SIGTERM)
         self.assert_saved_once()

@@ -193,22 +193,12 @@ class Recovery(Machines):
         self.ends(others, TERMINATED)
         self.assertIn("warning: keep the folder runs/fit", "".join(launcher.output for launcher in others))
 
-    def network(self):
-        """Returns the start of a command that runs in a new network namespace."""
-        holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self.addCleanup(holder.communicate)
-        holder.stdout.readline()
-        return ["nsenter", f"--target={holder.pid}", "--net"]
-
     @long
     @unittest.skipUnless(os.geteuid() == 0 and shutil.which("ip"), "NOT RUN: a partition needs root and iproute2")
     def test_the_older_store_ends_when_the_partition_heals(self):
         self.prepare(3)
         self.hosts = ["10.9.0.1", "10.9.0.2", "10.9.0.3"]
         near, far, program = self.network(), self.network(), self.program
-
-        def ip(side, line):
-            subprocess.run([*side, "ip", *line.split()], check=True)
 
         def launch(side, i):
             self.program = [*side, *program]
@@ -218,14 +208,11 @@ class Recovery(Machines):
             said = subprocess.run([*side, *program, "status", "fit", "--json"], cwd=home, env=self.env, capture_output=True)
             return json.loads(said.stdout or "{}").get(field) == step
 
-        ip(near, f"link add wire type veth peer name wire netns {far[1].split('=')[1]}")
-        for side, numbers in (near, (1, 100, 101)), (far, (2, 3)):
-            for line in *(f"address add 10.9.0.{n}/24 dev wire" for n in numbers), "link set lo up", "link set wire up":
-                ip(side, line)
+        self.connect((near, (1, 100, 101)), (far, (2, 3)))
         a, old, old_home = launch(near, 0), [launch(far, 1), launch(far, 2)], self.home(1)
         self.wait_for_local_backups()
         self.wait_for("step 13", lambda: reaches(near, self.home(0), 13), every=0.5)
-        ip(far, "link set wire down")
+        self.ip(far, "link set wire down")
         self.says(a, "does not answer")
         for i in 1, 2:
             self.replace(i)
@@ -236,7 +223,7 @@ class Recovery(Machines):
         self.wait_for("the checkpoints", lambda: reaches(near, self.home(0), 30, "checkpoint"), every=0.5)
         files = {path: path.read_bytes() for i in range(3) for path in self.folder(i).glob("cluster/ps-*/fit/gen-*-20.*.db")}
         self.forget_steps()
-        ip(far, "link set wire up")
+        self.ip(far, "link set wire up")
         self.ends(old, 1)
         self.says(old[0], "has replaced this machine")
         self.assertTrue(files and all(path.read_bytes() == content for path, content in files.items()))

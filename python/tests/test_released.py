@@ -36,6 +36,13 @@ class Released(Machines):
                     self.resume(archive)
 
     @long
+    def test_a_part_of_the_list_resumes(self):
+        """The store resumes with two of its brokers. With one and an empty machine, the job is restored."""
+        for change in {}, {"absent": 0}, {"absent": 0, "replaced": 1}:
+            with self.subTest(**change):
+                self.resume(RELEASED / LATEST, flags=("--min-machines", "2", "--until-finished"), **change)
+
+    @long
     def test_five_machines_resume(self):
         for change in {}, {"absent": 1}, {"absent": 4}, {"replaced": 0}, {"replaced": 3}:
             with self.subTest(**change):
@@ -53,7 +60,7 @@ class Released(Machines):
         name = f"run-{run}-with-5-replicas" if brokers == 5 else f"run-{run}"
         self.assertEqual([(words[1], words[-1]) for words in members], [(f"broker-{n + 1}", name) for n in range(brokers)])
 
-    def resume(self, archive, count=3, absent=None, replaced=None):
+    def resume(self, archive, count=3, absent=None, replaced=None, flags=()):
         self.prepare(count)
         subprocess.run(["tar", "xzf", archive, "store/machines", "final/fit.txt"], cwd=self.dir, check=True)
         shutil.copy(RELEASED / "jobs/fit.py", self.dir)
@@ -65,7 +72,7 @@ class Released(Machines):
             self.skipTest("NOT RUN: by this machine's clock, the stored keys are not valid")
         if replaced is not None:
             self.replace(replaced)
-        launchers = [self.launch(i) for i in range(count) if i != absent]
+        launchers = [self.launch(i, *flags) for i in range(count) if i != absent]
         self.ends(launchers, 0)
         output = "".join(launcher.output for launcher in launchers)
         self.assertEqual(min(map(int, re.findall(r"pulled (\d+)", output))), 13, output)

@@ -120,3 +120,14 @@ func TestDefaultReplicasBesideAnOlderServer(t *testing.T) {
 		}
 	}
 }
+
+// A job keeps its replicas for life, so it must get those of a full start.
+func TestDefaultReplicasCountAbsentMachines(t *testing.T) {
+	servers, m := fourServers(256e9)[:2], fourMachines
+	m.Servers, m.Absent = 4, 2
+	q, spec := largeScript(t, `"encoding":"f32",`)
+	rec, _ := fitted(servers, m, q, spec)
+	if rec = servers.withDefaultReplicas(rec, m, q); !rec.Spec.HasBackups() || rec.Spec.Ranks != m.Ranks {
+		t.Errorf("the job has replicas %d and %d ranks", rec.Spec.Replicas, rec.Spec.Ranks)
+	}
+}

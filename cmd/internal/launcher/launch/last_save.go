@@ -22,7 +22,7 @@ const lastSaveVariable = "TRIBUTARY_RUN_LAST_SAVE"
 type unsaved struct{ error }
 
 func (l *launcher) unsavedError(job string) error {
-	const cause = "job %q has finished, but its leading process was lost before the script's end, so the model may not be saved; "
+	const cause = "job %q has finished, but its leader was lost before the script's end, so the model may not be saved; "
 	if l.cmd.joins() {
 		return unsaved{fmt.Errorf(cause+"on the machine that has the run, or with an operator's access to the cluster, export it with: tributary model %s", job, job)}
 	}
@@ -56,7 +56,7 @@ func (l *launcher) finishSaves(ctx context.Context, processes []*process, ends [
 		if i < 0 || !wasKilled(ends[i].err) {
 			i = healthy
 		}
-		l.out.say("job %q has finished, but its leading process was lost; process %d runs once more to repeat the last evaluation and save", job, i)
+		l.out.say("job %q has finished, but its leader was lost; process %d runs once more to repeat the last evaluation and save", job, i)
 		l.saves.noteRepeat(job)
 		err := run(processes[i], lastSaveVariable+"="+job)
 		l.saves.noteEnd(ctx.Err() == nil)
@@ -125,7 +125,7 @@ func (l *launcher) awaitOwnSaves(ctx context.Context) {
 		if lastWorker := l.lastWorker(ctx, job); ctx.Err() != nil || !l.saves.ownPart(job).hasLeader(lastWorker) {
 			continue
 		}
-		l.out.say("job %q has finished; waiting for its leading process to save and exit, after a signal as far as --notice %v allows", job, l.cmd.notice())
+		l.out.say("job %q has finished; waiting for its leader to save and exit, after a signal as far as --notice %v allows", job, l.cmd.notice())
 		for l.saves.ownPart(job).leads && admin.Sleep(ctx, retryEvery) {
 		}
 	}

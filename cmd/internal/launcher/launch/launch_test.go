@@ -41,6 +41,8 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"--replicas 3: want 1 or 2":        func(c *Cmd) { c.Replicas = 3 },
 		"--replicas 2 needs two servers":   func(c *Cmd) { c.Replicas = 2 },
 		"--notice -1s: want":               func(c *Cmd) { c.Notice, c.Machines = new(-time.Second), "127.0.0.1,127.0.0.2" },
+		"--min-machines 2: want 3 to 5":    func(c *Cmd) { c.MinMachines, c.Machines = 2, "a,b,c,d,e" },
+		"--min-machines 4: want 2 to 3":    func(c *Cmd) { c.MinMachines, c.Machines = 4, "a,b,c" },
 		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = new(-1) },
 		"--step-timeout 5ms: want 1s":      func(c *Cmd) { c.StepTimeout = new(5 * time.Millisecond) },
 	} {

@@ -74,7 +74,7 @@ func TestJobWaitsForTheAbsentWithoutUntilFinished(t *testing.T) {
 		w.loseWithOnlyParts()
 		w.floor.Store(40)
 		time.Sleep(90 * time.Second)
-		w.says(w.machines[0], `job "fit" stands, and needs c`)
+		w.says(w.machines[0], `job "fit" is stalled, and needs c`)
 		w.rejoin()
 	})
 }

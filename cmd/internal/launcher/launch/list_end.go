@@ -182,6 +182,6 @@ func (m *listed) remember() {
 
 func (m *listed) sayLeaders() {
 	if led := m.announcer.leaders(); len(led) > 0 {
-		m.out.say("the leading process, which writes the script's files, ran on %s", strings.Join(led, " and on "))
+		m.out.say("the leader, which writes the script's files, ran on %s", strings.Join(led, " and on "))
 	}
 }

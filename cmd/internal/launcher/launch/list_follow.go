@@ -92,7 +92,7 @@ func (n *announcer) sayChange(place int, name string, was, is machines.State) {
 		delete(n.away, place)
 		n.out.say("%s has joined", name)
 	case is.Stays() && n.away[place] != "":
-		n.out.say("%s has joined in place of %s", name, n.away[place])
+		n.out.say("%s has joined, and replaces %s", name, n.away[place])
 		delete(n.away, place)
 	case is.Failed && !was.Failed:
 		n.out.say("the script has failed on %s", name)

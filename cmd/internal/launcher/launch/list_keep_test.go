@@ -4,12 +4,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/job"
+	"tributary/job/jobfile"
 )
 
 // waitWithOne preempts a and b of three machines, and returns the replacement of a, which waits with the old machine c.
@@ -25,7 +30,7 @@ func (w *world) waitWithOne(prepare func(a, c *machine)) (a, c *machine) {
 	return a, c
 }
 
-// fillUp gives the places of b and c new machines, whose addresses the waiting one does not know.
+// fillUp gives the places of b and c new machines. The waiting one does not know their addresses.
 func (w *world) fillUp() {
 	w.flags.Machines = "a2,b2,c2"
 	for _, m := range w.machines[1:] {
@@ -135,9 +140,44 @@ func TestRefusedLauncherRecordsNothing(t *testing.T) {
 		rival := machine{name: "x", processes: 1}
 		w.replaceDisk(&rival)
 		w.start(&rival, func(c *Cmd) { c.Machines = "a,b,x" })
-		w.failWith("c has that place", &rival)
+		w.failWith("c has that entry", &rival)
 		if rundir.Exists(filepath.Join(rival.dir, "machine-3")) {
 			w.Error("the refused launcher has written to its folder")
+		}
+	})
+}
+
+func TestPrivateJobIsNotFetched(t *testing.T) {
+	inRun(t, 3, true, func(w *world) {
+		spec, err := jobfile.Parse([]byte(`{name: private, servers: 3, data: {name: local}, model: {kind: tensors, tensors: [{name: w, shape: [12]}]},
+  chunk: 4, federated: {clients: 100, rounds: 10, fraction_train: 0.1}, privacy: {epsilon: 2, delta: 1e-4, clip: 1, noise: 5}}`))
+		w.check(err)
+		_, err = admin.SubmitFrom(w.Context(), w.operator(), job.NewRecord(spec, nil), nil)
+		w.check(err)
+		w.trainPast(w.reached.Load(), w.machines...)
+		a, c := w.waitWithOne(func(_, _ *machine) {})
+		w.says(a, "has fetched the backup")
+		w.notice(time.Millisecond, c)
+		if jobs := w.folderOf(a).Jobs(); !slices.Equal(jobs, []string{jobName}) {
+			w.Errorf("the replacement has the jobs %v", jobs)
+		}
+		w.fillUp()
+		w.says(a, `job "private" is private and starts over, so the budget that it has spent is no longer counted`)
+	})
+}
+
+func TestFreshForgetsTheRunThatWasMet(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		a := w.machines[0]
+		earlier := machines.Folder{Dir: a.dir, Place: 2} // The machine had another entry.
+		for _, f := range []machines.Folder{w.folderOf(a), earlier} {
+			w.check(os.MkdirAll(f.Launcher(), 0o755))
+			w.check(f.WriteMet(machines.Met{Run: 5, Jobs: []machines.SeenJob{{Name: jobName, Step: 8}}}))
+		}
+		w.flags.UntilFinished = false
+		w.startWith(fresh, w.machines...)
+		if w.train(w.machines...); a.hasSaid("was lost") || w.folderOf(a).Met().Run != 0 || earlier.Met().Run != 0 {
+			w.Error("--fresh keeps the record of the run")
 		}
 	})
 }

@@ -19,7 +19,7 @@ func (m *listed) wasLeftOut() bool {
 	return m.plan.BeganWithPart && slices.Contains(m.plan.Without, m.Place)
 }
 
-// sayPart says which machines the launch lacks and what that costs, or warns a late machine whose -n is not the assumed one.
+// sayPart says which machines the launch lacks and what that costs, or warns a late machine that has another -n.
 func (m *listed) sayPart(s machines.Status) {
 	c, absent := m.cmd, s.View.LeftOut()
 	leader := s.View[m.plan.Leader]
@@ -100,7 +100,7 @@ func (m *listed) standIn(ctx context.Context) (stop func()) {
 	}
 }
 
-// wantedStandIns returns the absent brokers if this is the first machine whose broker runs, and the store may not exist.
+// wantedStandIns returns the absent brokers if this is the first machine with a running broker, and the store may not exist.
 // A store of an earlier launch gets some time to answer, since a crash may have come before or after its creation. The
 // real brokers must be a majority by themselves, or two parts of the list could each complete a store.
 func (m *listed) wantedStandIns(v machines.View, waited time.Duration) []int {

@@ -12,7 +12,7 @@ import (
 	"tributary/cmd/internal/local/export"
 )
 
-// inList calls test with a world whose machines are down, and have --until-finished and --min-machines.
+// inList calls test with a world in which the machines are down, and have --until-finished and --min-machines.
 func inList(t *testing.T, size, least int, test func(*world)) {
 	inWorld(t, 0, func(w *world) {
 		w.flags.UntilFinished, w.flags.MinMachines = true, least
@@ -48,6 +48,31 @@ func TestStartWithPart(t *testing.T) {
 		w.says(a, "warning: -n or --bundle differs")
 		w.train(a)
 		w.finishAll()
+	})
+}
+
+func TestMachineThatNeverComesChangesNoStatus(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		w.unknown = "a"
+		present := w.machines[1:]
+		w.startOnly(present...)
+		w.train(present...)
+		w.finish()
+		w.have(succeeded, present...)
+	})
+}
+
+// The brokers' folders belong to the plan after the crash, but only stand-ins can complete the store.
+func TestCrashBeforeThePartialStoreExists(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		present := w.machines[1:]
+		w.refusesStandIns.Store(true)
+		w.startOnly(present...)
+		w.says(present[0], "waiting for the brokers")
+		w.cut(present...)
+		w.refusesStandIns.Store(false)
+		w.startOnly(present...)
+		w.train(present...)
 	})
 }
 

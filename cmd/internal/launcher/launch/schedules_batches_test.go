@@ -101,7 +101,7 @@ func (w *world) checkModel(m *machine) {
 	params, err := export.Params(w.Context(), files)
 	w.check(err)
 	steps := files.State.SavedSteps()
-	if calm := slices.Repeat([]float32{firstValue - float32(steps)}, modelSize); !files.State.Finished || !slices.Equal(params, calm) {
+	if want := slices.Repeat([]float32{firstValue - float32(steps)}, modelSize); !files.State.Finished || !slices.Equal(params, want) {
 		w.Errorf("the model of step %d on %s is %v; finished: %v", steps, m.name, params, files.State.Finished)
 	}
 }

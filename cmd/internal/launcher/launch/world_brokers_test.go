@@ -60,6 +60,9 @@ func (b memoryBroker) Close() error          { return b.close() }
 
 func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 	if o.StoreDir == "" { // a stand-in
+		if b.w.refusesStandIns.Load() {
+			return nil, errors.New("the stand-in is refused")
+		}
 		c, err := b.w.clusterNamed(o.Cluster.Name, o.Cluster.Size)
 		return b.addBroker(c), err
 	}

@@ -63,6 +63,9 @@ func (b *boot) Dial(_ context.Context, address string) (net.Conn, error) {
 	b.w.mu.Lock()
 	l := b.w.listeners[address]
 	b.w.mu.Unlock()
+	if host, _, _ := net.SplitHostPort(address); host == b.w.unknown {
+		return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+	}
 	if l != nil && b.alive.Err() == nil {
 		ours, theirs := net.Pipe()
 		select {

@@ -29,6 +29,7 @@ type world struct {
 	began    time.Time
 	flags    Cmd
 	keys     string // the folder of the run's keys
+	unknown  string // a host name that does not resolve
 	machines []*machine
 	running  sync.WaitGroup
 
@@ -36,6 +37,8 @@ type world struct {
 	reached atomic.Uint64 // the step that a script has got last
 	mayEnd  atomic.Bool   // The job has finished, or a command has stopped it.
 	saves   lastSaves
+
+	refusesStandIns atomic.Bool
 
 	mu         sync.Mutex // guards the following fields
 	listeners  map[string]*listener

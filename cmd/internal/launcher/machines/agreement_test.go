@@ -58,7 +58,7 @@ func TestNewcomerHasNoVoteForItself(t *testing.T) {
 	w.cut("h0", "h2", time.Minute)
 	w.cut("h3", "h2", time.Minute)
 	rival := w.replace(1)
-	w.exits(rival, 2*time.Minute, "entry 2 is h3 here, but h1 has that place")
+	w.exits(rival, 2*time.Minute, "entry 2 is h3 here, but h1 has that entry")
 	if w.awaitTraining(); all[1].exited {
 		w.fail("the holder has ended")
 	}
@@ -97,7 +97,7 @@ func TestRefusals(t *testing.T) {
 	w.start(w.list, 2)
 	w.awaitTraining()
 	w.exits(w.start(List{"h0", "h1", "h2", "x"}, 3), 2*time.Second, "the lists differ: entry 4 is x here and missing")
-	w.exits(w.start(List{"h0", "h1", "x"}, 2), 4*time.Second, "h2 has that place")
+	w.exits(w.start(List{"h0", "h1", "x"}, 2), 4*time.Second, "h2 has that entry")
 	w.awaitTraining()
 }
 

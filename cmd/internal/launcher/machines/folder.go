@@ -240,7 +240,7 @@ func (f Folder) clear(old Note, plan Plan) error {
 }
 
 // SetAside makes room for the store to which the machine's side has given way. If its place has a later store of that
-// run, SetAside moves the place's files into a new folder, whose path it returns. It returns "" otherwise.
+// run, SetAside moves the place's files into a new folder, and returns its path. It returns "" otherwise.
 func (f Folder) SetAside(to Rival) (aside string, err error) {
 	notes, err := f.Notes()
 	if own := notes[f.Place].Plan; err != nil || own.Run != to.Side.Run || own.Store <= to.Side.Store {

@@ -28,7 +28,7 @@ type hello struct {
 
 // difference returns an error if the other launcher cannot be in one run with this one. Once a run has started,
 // its places count, and the entries of a list are only addresses. That stays so while a replacement waits for further ones,
-// whose addresses nobody knew when it was started.
+// because their addresses were unknown when it was started.
 func (h hello) difference(other hello) error {
 	switch {
 	case h.Release != other.Release:

@@ -1,9 +1,12 @@
 package machines
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -194,6 +197,22 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 	expect("1.0", own, "training")
 	expect("1.1", own, "refused: "+list[0]+" has version 1.0, and this machine has 1.1")
 	expect("1.0", newKeys(), "has other keys")
+	first.ServeFiles(func(conn net.Conn) { fmt.Fprint(conn, "a file") })
+	withoutCertificate := own.RouteTLS().Clone()
+	withoutCertificate.Certificates, withoutCertificate.GetClientCertificate = nil, nil
+	for config, want := range map[*tls.Config]string{own.RouteTLS(): "a file", withoutCertificate: ""} {
+		p := start(1, "1.0", own)
+		p.tls.Store(config)
+		conn, err := p.DialFiles(list[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(conn); string(got) != want {
+			t.Errorf("a fetch gets %q, want %q: %v", got, want, err)
+		}
+		conn.Close()
+		p.Close()
+	}
 	first.ReleasePorts(BrokerPort, ServerPort, RoutePort)
 	expect("1.0", own, "port 24222 of "+list[0]+" is closed")
 	if err := first.Status().Cause; err != nil {

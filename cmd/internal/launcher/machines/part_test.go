@@ -3,6 +3,8 @@ package machines
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -54,7 +56,7 @@ func (w *world) checkNeedsAbsent() {
 }
 
 // checkSecondRun checks a launcher that has got a plan of another run. That is accepted only if the run began with a part of
-// the list, whose machines had not met the first run.
+// the list, and those machines had not met the first run.
 func (w *world) checkSecondRun(l *launcher) {
 	if w.secondRuns++; !l.own.Plan.BeganWithPart || w.shared || w.diskOf(l).run == w.run {
 		w.fail("%s has started the run over", l.host)
@@ -64,7 +66,7 @@ func (w *world) checkSecondRun(l *launcher) {
 	}
 }
 
-// giveWay ends a launcher whose side has given way, and checks that it was the right side.
+// giveWay ends a launcher on a side that has given way, and checks that it was the right side.
 func (w *world) giveWay(l *launcher) {
 	own, winner, d := l.own.side(), l.own.GivesWayTo.Side, w.diskOf(l)
 	w.log("%s gives way to %+v", l.host, l.own.GivesWayTo)
@@ -92,7 +94,7 @@ func (w *world) giveWay(l *launcher) {
 	}
 }
 
-// removeStrays ends the launchers whose lists name no machine of a run that has all its machines. They cannot find it.
+// removeStrays ends the launchers that cannot find a run with all its machines, because their lists name none of those.
 func (w *world) removeStrays() {
 	var members List
 	for _, l := range w.launchers {
@@ -283,4 +285,21 @@ func TestFullRestartRefusesOtherLists(t *testing.T) {
 	w.start(w.list, 1)
 	w.pass(2 * time.Second)
 	w.exits(w.start(List{"h0", "h1", "x"}, 2), 2*findWithin, "the lists differ")
+}
+
+func TestSetAsideKeepsTheFilesOfTheLaterStore(t *testing.T) {
+	f := Folder{Dir: t.TempDir()}
+	if err := errors.Join(f.Prepare(Note{Plan: Plan{Run: 5, Store: 7, Size: 3}}, t.Logf), os.MkdirAll(f.Job("fit"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for _, winner := range []side{{Run: 6, Store: 6}, {Run: 5, Store: 7}} {
+		if aside, err := f.SetAside(Rival{Side: winner}); aside != "" || err != nil {
+			t.Errorf("%+v moves the files to %q: %v", winner, aside, err)
+		}
+	}
+	aside, err := f.SetAside(Rival{Side: side{Run: 5, Store: 6}})
+	notes, _ := f.Notes()
+	if _, missing := os.Stat(filepath.Join(aside, "ps-1/fit")); err != nil || missing != nil || len(notes) > 0 {
+		t.Error(err, missing, notes)
+	}
 }

@@ -26,7 +26,7 @@ type Plan struct {
 	// Vacant lists the places whose machines lacked their folder when the store was emptied. Any machine that has the
 	// old folder of such a place takes it over.
 	Vacant []int `json:"vacant,omitempty"`
-	// Without lists the places whose machines were absent when the store was made with --min-machines.
+	// Without lists the places of the machines that were absent when the store was made with --min-machines.
 	Without []int `json:"without,omitempty"`
 	// BeganWithPart says that the run's first store was made that way, so the absent machines may have had another run.
 	BeganWithPart bool `json:"began_with_part,omitempty"`
@@ -103,7 +103,7 @@ func (v View) lacksBackup() bool {
 	return v.Any(func(s State) bool { return s.From }) && !v.Any(func(s State) bool { return s.HasBackup })
 }
 
-// latestFolder returns the place of the machine whose folder has the latest plan.
+// latestFolder returns the place of the machine that has the latest plan in its folder.
 func (v View) latestFolder() (latest int) {
 	for place, s := range v {
 		if s.Holds.compare(v[latest].Holds) > 0 {

@@ -83,7 +83,7 @@ func (x *exchange) forgetSide() {
 	}
 }
 
-// Rival is a launcher to whose side another one gives way.
+// Rival is a launcher on the side to which another one gives way.
 type Rival struct {
 	Host string
 	Side side
@@ -124,7 +124,7 @@ func (x *exchange) admits(s State) bool {
 	return true
 }
 
-// GaveWayError ends the part of a launcher whose side has given way. The launcher may join the other side as a new one,
+// GaveWayError ends the part of a launcher on a side that has given way. The launcher may join the other side as a new one,
 // once it has called [Folder.SetAside].
 type GaveWayError struct{ Rival }
 
@@ -132,7 +132,7 @@ func (e *GaveWayError) Error() string {
 	return fmt.Sprintf("the run was started or restored without %s, which has continued it meanwhile", e.Host)
 }
 
-// whileGivingWay returns the duty of a launcher whose side gives way. It returns "" if the usual duties apply, because
+// whileGivingWay returns the duty of a launcher on a side that gives way. It returns "" if the usual duties apply, because
 // the launchers stop a second run at a checkpoint.
 func (a *agreement) whileGivingWay() (Duty, error) {
 	rival, own := a.own.GivesWayTo, a.own.side()

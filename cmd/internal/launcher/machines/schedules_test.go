@@ -77,13 +77,13 @@ func (w *world) shiftList(place int) {
 
 // recover starts the launcher of each empty place again, as a scheduler does, until all faults are over and all train.
 func (w *world) recover() {
-	calm := w.now + 26*time.Second
+	healed := w.now + 26*time.Second
 	known := slices.Clone(w.launchers)
 	w.await("all machines to train", 4*time.Minute, func() bool {
-		if w.now > calm+30*time.Second {
+		if w.now > healed+30*time.Second {
 			w.removeStrays()
 		}
-		if w.away != nil && w.now > calm+90*time.Second {
+		if w.away != nil && w.now > healed+90*time.Second {
 			w.checkNeedsAbsent()
 			w.away = nil
 		}
@@ -98,7 +98,7 @@ func (w *world) recover() {
 		} else if l != nil && w.find(func(x *launcher) bool { return x.host == w.list[place] }) == nil {
 			w.list[place] = l.host // The newcomer was refused.
 		}
-		return w.now > calm && w.trains()
+		return w.now > healed && w.trains()
 	})
 	w.list = slices.Clone(w.launchers[0].hosts)
 }

@@ -49,7 +49,7 @@ func (a *agreement) refusal() error {
 			continue
 		}
 		if rival := c.states[a.cfg.Place].Host; rival != a.own.Host {
-			return fmt.Errorf("the lists differ: entry %d is %s here, but %s has that place and answers; "+
+			return fmt.Errorf("the lists differ: entry %d is %s here, but %s has that entry and answers; "+
 				"put this machine into the entry of a lost one", a.cfg.Place+1, a.own.Host, rival)
 		}
 		return fmt.Errorf("another launcher is connected as %s: was the command started twice?", a.own.Host)
@@ -159,7 +159,7 @@ func (a *agreement) adopt(plan Plan) {
 // keepWaiting says what the launcher waits for, unless it has waited long enough.
 func (a *agreement) keepWaiting() (Duty, error) {
 	a.status.Awaited = a.awaited()
-	resumes := a.own.hasStarted() || a.cfg.UntilFinished && !a.startsAnew()
+	resumes := a.own.hasStarted() || a.cfg.UntilFinished && !a.beginsNewRun()
 	switch limit := a.cfg.Limit; {
 	case resumes && limit > 0 && a.now-a.entered > max(limit, 2*patience):
 		return Exit, fmt.Errorf("the job is unfinished, and this machine has waited for the step timeout of %v for %s", limit, a.status.Awaited)
@@ -169,7 +169,7 @@ func (a *agreement) keepWaiting() (Duty, error) {
 	if err := a.whyGiveUp(); err != nil {
 		return Exit, err
 	}
-	if a.startsAnew() && a.mayHaveEnded() && a.own.MinMachines == 0 {
+	if a.beginsNewRun() && a.mayHaveEnded() && a.own.MinMachines == 0 {
 		a.status.Awaited += "; if the job has already ended there, this machine has come too late: end it with Ctrl-C"
 	}
 	return Wait, nil
@@ -215,8 +215,8 @@ func (a *agreement) unreached() (why error) {
 	return why
 }
 
-// startsAnew reports whether this machine knows of no run with a list of this length that it should resume.
-func (a *agreement) startsAnew() bool {
+// beginsNewRun reports whether this machine knows of no run with a list of this length that it should resume.
+func (a *agreement) beginsNewRun() bool {
 	return a.own.Fresh || a.cfg.Notes[a.cfg.Place].Plan.Size != len(a.hosts)
 }
 
@@ -237,7 +237,7 @@ func (a *agreement) whyGiveUp() error {
 		return nil
 	case a.hasMissedEnd():
 		return fmt.Errorf("%w; to run the script again, %s", ErrTooLate, advice)
-	case a.startsAnew(), a.own.MinMachines > 0 && !a.view.knowsRun():
+	case a.beginsNewRun(), a.own.MinMachines > 0 && !a.view.knowsRun():
 		return nil
 	}
 	own := a.cfg.Notes[a.cfg.Place]

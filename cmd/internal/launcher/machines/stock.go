@@ -96,7 +96,7 @@ func (i Inventory) Among(meets func(State) bool) Inventory {
 }
 
 // best returns the source that is greatest in an order, and reports whether there is any. Of equal ones it prefers a
-// machine without a signal, whose link is not needed for its last files.
+// machine without a signal, because the others need their links for their last files.
 func (i Inventory) best(compare func(a, b JobFiles) int) (_ source, ok bool) {
 	if len(i.sources) == 0 {
 		return source{}, false

@@ -35,7 +35,7 @@ type world struct {
 	damagesBackups bool                // Local backups yield no parts.
 	copyTime       time.Duration       // how long a server needs to pass on one part
 	startTime      time.Duration       // how long a broker and a server need to start
-	away           []int               // the places whose machines have not come yet
+	away           []int               // the places of the machines that have not come yet
 	met            map[string]Met      // by host
 	run            int64
 	secondRuns     int // the launchers that have joined one

@@ -87,7 +87,7 @@ func (a *Absences) say(report *localrun.Absence) {
 	for name, j := range report.Jobs {
 		if line := j.Wait.Text + ". " + j.Wait.Hint; line != a.said[name] && !j.NoRecord { // Such a launcher says what it waits for.
 			a.said[name] = line
-			a.m.Say("job %q stands, and needs %s", name, line)
+			a.m.Say("job %q is stalled, and needs %s", name, line)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 )
 
-// Keeper keeps the run on a machine whose server cannot: it records that the launcher has met the run, lists the machine's
+// Keeper keeps the run on a machine while no server does that: it records that the launcher has met the run, lists the machine's
 // files for the others (keeper_stock.go), fetches theirs (keeper_fetch.go), and serves its own (keeper_serve.go). Each
 // launcher has one, from its first handshake to its exit.
 type Keeper struct {

@@ -23,7 +23,7 @@ type stockReader struct {
 	// These fields are renewed every [notesValid], because a shared folder has a note for each machine.
 	readAt   time.Time
 	isShared bool
-	hasOther bool // The folder has the run only at other places, whose files the server gets at its start.
+	hasOther bool // The folder has the run only at other places. The server gets their files at its start.
 }
 
 type listedJob struct {

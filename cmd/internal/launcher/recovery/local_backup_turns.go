@@ -12,7 +12,7 @@ import (
 
 // This file decides which machines write local backups, and when.
 
-// turnPatience is how long a machine waits for the backups of others, whose disks may hang.
+// turnPatience is how long a machine waits for the backups of others, since their disks may hang.
 const turnPatience = 15 * time.Minute
 
 func (k *LocalBackups) isKeeper() bool { return k.m.view().IsKeeper(k.m.Place) }

@@ -73,7 +73,7 @@ func (r *Restorer) lostJobs() (lost []machines.SeenJob) {
 	return slices.CompactFunc(lost, func(a, b machines.SeenJob) bool { return a.Name == b.Name })
 }
 
-// awaitsLostJob reports whether the scripts would start a job over whose files an absent machine may have.
+// awaitsLostJob reports whether the scripts would start a job over, although an absent machine may have its files.
 func (r *Restorer) awaitsLostJob() bool {
 	v := r.m.view()
 	hasNothing := r.isNew && len(r.restored) == 0 && v[r.m.Place].KnownRun != 0

@@ -1,0 +1,114 @@
+"""Runs that start or are restored with a part of the list, and replacements that keep a run while they wait."""
+
+import json
+import os
+import shutil
+import subprocess
+import unittest
+
+from cluster import long
+from listed import Launcher, Machines
+
+TORCH_SCRIPT = """
+import torch
+import tributary
+
+torch.manual_seed(0)
+data = torch.utils.data.TensorDataset(torch.randn(256, 32), torch.randn(256, 4))
+model = torch.nn.Sequential(torch.nn.Linear(32, 512), torch.nn.Dropout(0.1), torch.nn.Linear(512, 4))
+opt = tributary.Optimizer(model, rule="adamw", lr=0.01, steps=12)
+for x, y in opt.loader(data, batch_size=4):
+    opt.zero_grad()
+    (model(x) - y).square().mean().backward()
+    opt.step()
+"""
+
+
+class Part(Machines):
+    def create_keys(self) -> None:
+        """Gives all machines the keys, so that none needs the first."""
+        brokers = ",".join(f"{host}:24222" for host in self.hosts[:3])
+        self.command(0, "keys", "runs/fit/keys", "--address", brokers)
+        for i in range(1, len(self.hosts)):
+            self.copy_keys(i)
+
+    def launch_part(self, least: int, entries: tuple[int, ...], *flags: str) -> list[Launcher]:
+        return [self.launch(i, "--until-finished", "--min-machines", str(least), "--wait", "10s", *flags) for i in entries]
+
+    def test_two_of_three_start_and_the_third_joins(self) -> None:
+        self.prepare(3, steps=20)
+        self.create_keys()
+        present = self.launch_part(2, (1, 2))
+        self.reach(13, on=1)
+        self.assertIn("each shard has one", self.command(1, "explain", "fit"))  # Two servers alone would get no replicas.
+        (late,) = self.launch_part(2, (0,))
+        self.says(late, "is ready")
+        self.completes([late, *present], ranks=3)
+
+    @long
+    def test_pytorch_on_three_of_four_has_the_digest_of_a_full_start(self) -> None:
+        self.prepare(4)
+        self.script(TORCH_SCRIPT, start="")
+        self.create_keys()
+        present = self.launch_part(3, (1, 2, 3), "-n", "2")
+        self.ends(present, 0)
+        self.says(present[0], f"starting without {self.hosts[0]}")
+        digest = self.digest(self.home(1))
+        self.ends(self.launch_all("-n", "2", "--fresh"), 0)
+        self.assertNotIn("starting without", self.latest[1].output)
+        self.assertEqual(self.digest(self.home(0)), digest)
+
+    @long
+    def test_a_waiting_replacement_outlives_all_old_machines(self) -> None:
+        self.prepare(3)
+        a, b, c = self.launch_all("--until-finished")
+        self.reach(13)
+        self.preempt([a, b])
+        self.replace(0)
+        new = self.launch(0, "--until-finished")
+        self.says(new, "has fetched the backup of job .fit. at step 13")
+        self.preempt([c])
+        self.forget_steps()
+        for i in 1, 2:  # Each list has an address that the earlier ones lack.
+            self.replace(i)
+            self.launch(i, "--until-finished")
+        self.completes(list(self.latest.values()), ranks=3)
+        self.assertEqual(min(self.pulled()), 13)
+
+    @long
+    @unittest.skipUnless(os.geteuid() == 0 and shutil.which("ip"), "NOT RUN: a partition needs root and iproute2")
+    def test_a_partial_restore_gives_way_to_the_store_that_still_trains(self) -> None:
+        self.prepare(3)
+        self.hosts = ["10.9.0.1", "10.9.0.2", "10.9.0.3"]
+        near, far, program = self.network(), self.network(), self.program
+
+        def launch(side: list[str], *entries: int) -> list[Launcher]:
+            self.program = [*side, *program]
+            return self.launch_part(2, entries)
+
+        def reaches(side: list[str], home: os.PathLike[str], step: int) -> bool:
+            said = subprocess.run([*side, *program, "status", "fit", "--json"], cwd=home, env=self.env, capture_output=True)
+            return json.loads(said.stdout or "{}").get("step") == step
+
+        self.connect((near, (1, 100)), (far, (2, 3)))
+        (a,), old, old_home = launch(near, 0), launch(far, 1, 2), self.home(1)
+        self.wait_for_local_backups()
+        self.wait_for("step 13", lambda: reaches(near, self.home(0), 13), every=0.5)
+        self.ip(far, "link set wire down")
+        self.says(a, "does not answer")
+        self.replace(1)
+        (new,) = launch(near, 1)
+        self.gate(23)
+        for side, home in (near, self.home(0)), (far, old_home):
+            self.wait_for("step 23 in both stores", lambda: reaches(side, home, 23), every=0.5)
+        self.forget_steps()
+        self.ip(far, "link set wire up")
+        self.says(a, r"(?s)joins that side; its own checkpoints are now in .*is ready")
+        self.ends([new], 1)
+        self.assertTrue(list(self.folder(0).glob("replaced-*/ps-1/fit/gen-*-20.*.db")))
+        self.completes([a, *old], ranks=3)
+        self.assertGreaterEqual(min(self.pulled()), 23, self.outputs())
+
+
+if __name__ == "__main__":
+    unittest.main()
