@@ -18,9 +18,11 @@
 # replaced until the node is deleted (kubectl delete node NAME). The other pods keep training meanwhile, if two brokers
 # are among them.
 #
-# What was tested: these commands ran on Kubernetes 1.34, with a numpy script and two nodes in namespaces of one machine.
+# What was tested: these commands ran on Kubernetes 1.34, with a NumPy script and two nodes in namespaces of one machine.
 # After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
-# NOT tested: NFS, GPUs, PyTorch pods, the volumes for /dev/shm and the home folder, and the spreading of the pods.
+# When one of the four pods could not be scheduled, the other three started, trained to the end and exited with 0.
+# NOT tested there: a pod that comes late, NFS, GPUs, PyTorch pods, the volumes for /dev/shm and the home folder, and the
+# spreading of the pods.
 
 apiVersion: v1
 kind: Service

@@ -58,7 +58,7 @@ func (w *world) checkNeedsAbsent() {
 // checkSecondRun checks a launcher that has got a plan of another run. That is accepted only if the run began with a part of
 // the list, and those machines had not met the first run.
 func (w *world) checkSecondRun(l *launcher) {
-	if w.secondRuns++; !l.own.Plan.BeganWithPart || w.shared || w.diskOf(l).run == w.run {
+	if !l.own.Plan.BeganWithPart || w.shared || w.diskOf(l).run == w.run {
 		w.fail("%s has started the run over", l.host)
 	}
 	if l.own.Founders != nil && l.view.Any(func(s State) bool { return s.KnownRun == w.run }) {

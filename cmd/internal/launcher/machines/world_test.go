@@ -38,7 +38,6 @@ type world struct {
 	away           []int               // the places of the machines that have not come yet
 	met            map[string]Met      // by host
 	run            int64
-	secondRuns     int // the launchers that have joined one
 	history        []string
 }
 
