@@ -90,11 +90,11 @@ func (d drill) run(ctx context.Context, index int, once func() error) error {
 	if err == nil || ctx.Err() != nil || !d.has("takeover") && !isOver || d.has("differs") {
 		return err
 	}
-	killed := "another"
+	killed := "another process"
 	if d.has("takeover") {
-		killed = "the leading"
+		killed = "the leader"
 	}
-	text := fmt.Sprintf("drill: process %d failed after %s process was killed, so the script does not survive a takeover: %v", index, killed, err)
+	text := fmt.Sprintf("drill: process %d failed after %s was killed, so the script does not survive a takeover: %v", index, killed, err)
 	if isOver {
 		text += "; " + over.reason() + "; " + repeatAdvice
 	}

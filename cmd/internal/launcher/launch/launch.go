@@ -31,9 +31,9 @@ import (
 type Cmd struct {
 	Nproc        int      `short:"n" help:"Number of copies of the script on this machine. With 0, a machine of a list only serves." default:"1" placeholder:"N"`
 	Machines     string   `help:"Names or addresses of all machines that run this command, with commas, or @FILE. With --host, --nats, --join or --creds, it may be their number." placeholder:"LIST|M" env:"-"`
-	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: M × N × K)." placeholder:"R"`
+	Ranks        int      `help:"Ranks of a new job, unless its script sets ranks= (default: M × N × K)." placeholder:"R"`
 	Bundle       int      `help:"Give each process K ranks, which it pushes as one gradient. Others share them if it is missing." placeholder:"K"`
-	Replicas     int      `help:"With 2, a new job whose script does not set replicas= keeps each shard on two servers, and repeats no step when one fails (default: 2 on three or more machines if that costs little, else 1)." placeholder:"1|2"`
+	Replicas     int      `help:"With 2, a new job keeps each shard on two servers, and repeats no step when one fails, unless its script sets replicas= (default: 2 on three or more machines if that costs little, else 1)." placeholder:"1|2"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`

@@ -174,7 +174,7 @@ func (m *listed) sayJob(ctx context.Context) {
 		case needed < m.plan.Trainers:
 			m.out.say("job %q keeps its %d ranks, which occupy %d of the %d machines; the others are spares", j.rec.Name, ranks, needed, m.plan.Trainers)
 		case needed > m.plan.Trainers:
-			m.out.say("job %q keeps its %d ranks, which the machines of the list share", j.rec.Name, ranks)
+			m.out.say("job %q keeps its %d ranks, which the machines in --machines share", j.rec.Name, ranks)
 		}
 	}
 }

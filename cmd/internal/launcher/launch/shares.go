@@ -159,7 +159,7 @@ func (s *shares) look() {
 		s.clearLimits()
 		s.say("a process has been missing for %v, so its ranks go to %s after all", declineLimit, processNames(declining))
 	case due:
-		s.say("the job waits for a missing process, whose ranks go to %s in %v", processNames(declining), declineLimit-waited)
+		s.say("the job waits for a missing process; its ranks go to %s in %v", processNames(declining), declineLimit-waited)
 	}
 }
 

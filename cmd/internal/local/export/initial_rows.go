@@ -79,7 +79,7 @@ func (in *Initial) AddRows(first *admin.First, p *plan.Pipeline, sources map[str
 		}
 		if len(from.Slots) > 0 && len(rows.columns) == 1 {
 			in.Warnings = append(in.Warnings, fmt.Sprintf("table %q starts from its saved rows without their optimizer "+
-				"state: to keep the state, load one whole export, and use the rule that trained it", t.Name))
+				"state: to keep the state, load one whole export, and use the optimizer that trained it", t.Name))
 		}
 		all, first.RowBytes = append(all, rows), first.RowBytes+int64(n)*(16+t.StateBytes())
 		in.Notes = append(in.Notes, fmt.Sprintf("table %s starts from %d rows of %s", t.Name, n, from.File))
