@@ -30,7 +30,7 @@ class Part(Machines):
         brokers = ",".join(f"{host}:24222" for host in self.hosts[:3])
         self.command(0, "keys", "runs/fit/keys", "--address", brokers)
         for i in range(1, len(self.hosts)):
-            self.copy_keys(i)
+            shutil.copytree(self.folder(0) / "keys", self.folder(i) / "keys")
 
     def launch_part(self, least: int, entries: tuple[int, ...], *flags: str) -> list[Launcher]:
         return [self.launch(i, "--until-finished", "--min-machines", str(least), "--wait", "10s", *flags) for i in entries]

@@ -120,10 +120,14 @@ func (w *world) log(format string, args ...any) {
 
 func (w *world) fail(format string, args ...any) {
 	w.t.Helper()
+	shown := 60
+	if testing.Verbose() {
+		shown = len(w.history) + len(w.launchers)
+	}
 	for _, l := range w.launchers {
 		w.log("%s is %s, must %s, knows %v, and waits for %q", l.host, l.own.Phase, l.status.Duty, l.hosts, l.status.Awaited)
 	}
-	w.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(w.history[max(0, len(w.history)-60):], "\n"))
+	w.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(w.history[max(0, len(w.history)-shown):], "\n"))
 }
 
 func (w *world) folder(m Machine) string {
@@ -381,7 +385,7 @@ func (w *world) obey(l *launcher) {
 		w.serveFiles(l)
 	case duty == Exit && l.own.GivesWayTo.Host != "":
 		w.giveWay(l)
-	case duty == Exit, duty == HandOver && w.hasCopies(l):
+	case duty == Exit, duty == HandOver && w.hasCopies(l), duty == Return && l.signalled:
 		w.end(l)
 	case duty == Copy && w.hasCopies(l):
 		l.update(func(s *State) { s.Copied = true })
