@@ -49,7 +49,7 @@ func (w *world) disturb() {
 		w.losePower(first)
 		w.losePower(second)
 		w.replace(places[0])
-		if w.draw.IntN(2) == 0 {
+		if w.draw.IntN(2) == 0 && len(places) > 2 { // Otherwise it is a full restart; see TestFullRestartRefusesOtherLists.
 			w.replace(places[1])
 		}
 	case 5:
