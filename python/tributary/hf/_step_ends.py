@@ -370,11 +370,12 @@ class StepEnds:
         trainer = self._trainer
         asked = copy.copy(trainer.control)
         trainer.control.should_evaluate = trainer.control.should_save = False
-        with self._guard("the logging"):
+        on_log = functools.partial(_deferring, asked, trainer.callback_handler.on_log)
+        with self._guard("the logging"), replacing(trainer.callback_handler, on_log=on_log):
             self._obey()
         trainer.control.should_log = False
-        trainer.control.should_evaluate |= asked.should_evaluate
-        trainer.control.should_save |= asked.should_save
+        trainer.control.should_evaluate = asked.should_evaluate
+        trainer.control.should_save = asked.should_save
         with self._guard("the evaluation and the save"), replacing(trainer, _repeats_save=True):
             self._obey()
 
@@ -390,6 +391,19 @@ def _asking_in(
     """Runs `on_log` in a process that does not lead. The callbacks' requests go to `asked`, and not to the trainer."""
     vars(asked).update(vars(on_log(args, state, asked, *more, **options)))
     control.should_log = False
+    return control
+
+
+def _deferring(
+    asked: TrainerControl, on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
+) -> Any:
+    """Runs `on_log` with the requests for an evaluation and a save in `asked`, and leaves them there for later."""
+    control.should_evaluate = asked.should_evaluate
+    control.should_save = asked.should_save
+    control = on_log(args, state, control, *more, **options)
+    asked.should_evaluate = control.should_evaluate
+    asked.should_save = control.should_save
+    control.should_evaluate = control.should_save = False
     return control
 
 
