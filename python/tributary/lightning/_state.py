@@ -3,7 +3,7 @@
 import copy
 import io
 import os
-from typing import Any, Optional, Union
+from typing import Any, Iterator, Optional, Union
 
 import torch
 
@@ -92,7 +92,8 @@ class SharedState:
     def note(self, step: int, leads: bool, epoch_ends: bool = False, within_step: bool = False) -> None:
         """Writes the state if this process leads, and it has `changed` or an epoch ends.
 
-        `within_step` says that the training stops after some of the batches that the next step would accumulate.
+        `within_step` says that the state follows some of the batches that the next step accumulates. An epoch ends
+        there only if the training stops.
         """
         if not self.changed and not epoch_ends:
             return
@@ -102,6 +103,7 @@ class SharedState:
             state = {
                 "step": step,
                 "epoch_ends": epoch_ends,
+                "within_step": within_step,
                 "cwd": os.getcwd(),
                 "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
                 "plateaus": [s.state_dict() for s in self._schedules.plateaus],
@@ -109,7 +111,7 @@ class SharedState:
             }
             if epoch_ends:
                 state["end"] = self._end(within_step)
-            self._write({**state, "earlier": self._history(step)})
+            self._write({**state, "earlier": self._history(step + 1 if within_step else step)})
 
     def _end(self, within_step: bool) -> dict:
         trainer = self._trainer
@@ -154,9 +156,29 @@ class SharedState:
             history.pop()
         return history
 
-    def create(self) -> None:
-        """Writes a file without any state before the first step, so that a missing file always means a loss."""
-        self._write({"step": -1, "epoch_ends": False, "callbacks": {}, "plateaus": [], "rates": []})
+    def create(self, outputs: dict) -> None:
+        """Writes the file before the first step, so that a missing file always means a loss.
+
+        It says only where the checkpoints and the logs go. `outputs` is a result of `Outputs.save`.
+        """
+        checkpoints = {c.state_key: c.state_dict() for c in model_checkpoints(self._trainer)}
+        places = {"cwd": os.getcwd(), "callbacks": checkpoints, "outputs": outputs}
+        self._write({"step": -1, "epoch_ends": False, "plateaus": [], "rates": [], **places})
+
+    def restore_beginning(self) -> Optional[dict]:
+        """Takes the checkpoints' folders from an earlier `create`, and returns its `outputs`. 0.9.0 wrote neither."""
+        state = self._read(-1)
+        if state is None:
+            return None
+        self._take(state, -1)
+        return state.get("outputs")
+
+    def restore_step_end(self, step: int) -> None:
+        """Takes the state that the end of a step has left in the leader, without any validation within the next one."""
+        state = next((x for x in self._states_until(step) if x["epoch_ends"] or not x.get("within_step")), None)
+        if state is not None and state["step"] == step:
+            self.forget_own()
+            self._take(state, step)
 
     def written_at(self, step: int) -> tuple[int, bool]:
         """Returns what `restore` would return."""
@@ -190,6 +212,10 @@ class SharedState:
         state = self._read(step)
         if state is None or state["step"] < 0:
             return -1, False
+        self._take(state, step)
+        return state["step"], state["epoch_ends"]
+
+    def _take(self, state: dict, step: int) -> None:
         current = (state["step"], state["epoch_ends"]) >= self._noted
         for callback in self._callbacks:
             saved = state["callbacks"].get(callback.state_key)
@@ -197,20 +223,23 @@ class SharedState:
                 load_checkpoint_state(callback, saved, state.get("cwd"))
             elif saved and current:
                 callback.load_state_dict(saved)
-        if current and self._schedules.plateaus:
+        if current and self._schedules.plateaus and state["step"] >= 0:
             self._schedules.load_plateaus(state, state["step"])
             self._schedules.move(step)
-        return state["step"], state["epoch_ends"]
 
     def _read(self, step: int) -> Optional[dict]:
         """Returns the last state that was written until a step, or None if it is gone."""
+        return next(self._states_until(step), None)
+
+    def _states_until(self, step: int) -> Iterator[dict]:
+        """Yields the file's states up to a step, the newest first."""
         try:
             state = _load(self.path)
         except FileNotFoundError:
-            return None
+            return
         if state["step"] <= step:
-            return state
-        return next((_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step), None)
+            yield state
+        yield from (_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step)
 
 
 def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> None:

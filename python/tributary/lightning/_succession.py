@@ -72,8 +72,10 @@ class Succession:
         elif self._has_pushed:
             self._kept.load(self._initial, step)
             self._trainer._logger_connector.reset_results()  # They have another rank's numbers, or those of lost steps.
-        if leads:
-            self._take_outputs(self._initial if begins else saved, step, begins)
+        if leads and begins:
+            self._begin_outputs(step)
+        elif leads:
+            self._take_outputs(saved, step)
 
     def _has_ended_within(self, step: int) -> bool:
         """Reports whether the training has stopped after some batches of a further step, which the job lacks."""
@@ -100,9 +102,8 @@ class Succession:
             self._warn_if_missing(step)
             shared.restore(step if shared.is_missing(step - 1) else step - 1)
         self._kept.load(saved, step - 1)
-        if not self._opt.leads and shared.written_at(step)[0] == step:
-            shared.forget_own()
-            shared.restore(step)
+        if not self._opt.leads:
+            shared.restore_step_end(step)
 
     def _load_from_file(self, step: int, epoch_steps: int) -> None:
         self._warn_if_missing(step)
@@ -126,16 +127,22 @@ class Succession:
                 self._shared.path,
             )
 
-    def _take_outputs(self, saved: Optional[dict], step: int, begins: bool) -> None:
+    def _begin_outputs(self, step: int) -> None:
+        """Uses the folders of an earlier leader that was lost within the first step, if there was one."""
+        outputs = self._shared.restore_beginning() or self._initial["outputs"]
+        self.outputs.take_over(step, outputs, cuts_logs=True)
+        self.outputs.note_logs()
+        # A rollback keeps the earlier rows, such as those of validate() or of another fit.
+        self._initial["outputs"] = self.outputs.save()
+        self._shared.create(self._initial["outputs"])
+        self._has_led = True
+
+    def _take_outputs(self, saved: Optional[dict], step: int) -> None:
         # The log of a job that had finished may have later rows, such as those of a test.
         others = self.outputs.take_over(step, saved and saved["outputs"], cuts_logs=not self.is_extended)
-        if begins:
-            self._shared.create()
-        elif not self._has_led:
+        if not self._has_led:
             begin_new_versions(others)
         self.outputs.note_logs()
-        if begins:  # A rollback keeps the earlier rows, such as those of validate() or of another fit.
-            self._initial["outputs"] = self.outputs.save()
         self._has_led = True
 
     @property
