@@ -89,6 +89,10 @@ class Seeds(unittest.TestCase):
     def test_trainer_finds_a_best_checkpoint_that_precedes_its_evaluation(self):
         self.check("hf:50", Failure("kill", "result", 6, True), save="steps", every=2, eval="epoch", limit=1, best=False, ask=None)
 
+    def test_trainer_repeats_an_evaluation_once_that_on_log_also_requests(self):
+        self.check("hf:1029", Failure("stay away", "on_evaluate", 4, True), ask="should_evaluate", ask_in="on_log", ask_at=2,
+                   eval="steps", every=2, log="steps", log_every=2, max_steps=4, patience=0)
+
     def test_trainer_steers_by_saves_and_logs(self):
         for event in "on_save", "on_log":
             with self.subTest(event):
@@ -128,6 +132,9 @@ class Seeds(unittest.TestCase):
         self.check("lightning:5003", Failure("SIGTERM", "on_fit_end", 0, True), Failure("stay away", "on_save_checkpoint", 0, True),
                    accumulate=3, val_interval=0.5, patience=1, save="steps", last=True, logger="csv", test=True)
 
+    def test_lightning_keeps_its_folder_through_a_restart_in_the_first_step(self):
+        self.check("lightning:1024", Failure("kill", "on_before_backward", 0, True), logger="csv", save="steps")
+
     def test_lightning_keeps_the_files_and_the_losses_of_rank_zero(self):
         """The first failure leaves rank 1's loss in the survivor. After the second, a rerun repeats a batch that has saved."""
         self.check("lightning:1", Failure("stay away", "on_train_batch_start", 0, True), Failure("kill", "fitted", 4, True),
@@ -145,6 +152,10 @@ class Seeds(unittest.TestCase):
     def test_rollbacks(self):
         self.check("hf:211", Failure("rollback", "on_step_end", 5, True))
         self.check("lightning:168", Failure("rollback", "on_train_batch_end", 3, True))
+        # The other process goes back to before a validation within a step.
+        self.check("lightning:1028", Failure("rollback", "on_before_backward", 3, True), accumulate=3, val_interval=0.5, patience=2)
+        # Such a validation stops the training, and the job has gone back meanwhile.
+        self.check("lightning:1031", Failure("rollback", "on_validation_batch_start", 1, True), accumulate=2, val_interval=0.5, patience=1)
 
     @long
     def test_drawn_seeds(self):

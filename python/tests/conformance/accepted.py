@@ -144,12 +144,14 @@ def repeated_step(d, run):
         return False
     if run.options["framework"] == "hf":
         return run.failure.how == "rollback" and d.field == ("weights",) and d.place in ("on_epoch_begin", "on_step_begin")
-    return d.field == ("weights",) and d.place in BATCH_HOOKS or run.options["accumulate"] > 1 and _reads_validation(d)
+    hooks = BATCH_HOOKS | {"on_train_epoch_start"} if run.failure.how == "rollback" else BATCH_HOOKS
+    return d.field == ("weights",) and d.place in hooks or run.options["accumulate"] > 1 and _reads_validation(d)
 
 
 def second_call(d, run):
     # The script's other callbacks have the same state in all processes.
-    return (d.role, d.kind) == ("survivor", "repeats") and f": {d.place} runs a second time" in run.log and "Checkpoint" in d.place
+    is_checkpoint = d.place.startswith(("OwnModelCheckpoint.", "OwnNamed."))
+    return (d.role, d.kind) == ("survivor", "repeats") and f": {d.place} runs a second time" in run.log and is_checkpoint
 
 
 def leaders_request(d, run):
@@ -182,7 +184,8 @@ ROWS = [
         "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
         "A new leader repeats the last step's logging and save, so `on_log` or `on_save_checkpoint` may run twice. With "
-        "Lightning it also repeats that step's batches, whose hooks see the step's result and make no update."),
+        "Lightning it also repeats that step's batches. Their hooks, and after a rollback those that begin the "
+        "step's epoch, see the step's result and make no update."),
     Row("", second_call,
         "A new leader runs a hook of an epoch's end a second time if it belongs to a subclass of `ModelCheckpoint`, or if "
         "the callback's saved state differs from the last leader's. A warning names the hook."),
