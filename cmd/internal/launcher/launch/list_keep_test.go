@@ -1,7 +1,9 @@
 package launch
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -180,4 +182,20 @@ func TestFreshForgetsTheRunThatWasMet(t *testing.T) {
 			w.Error("--fresh keeps the record of the run")
 		}
 	})
+}
+
+func TestFreshWithoutAListForgetsItToo(t *testing.T) {
+	f := machines.Folder{Dir: t.TempDir()}
+	if err := errors.Join(os.MkdirAll(f.Launcher(), 0o755), f.WriteMet(machines.Met{Run: 5})); err != nil {
+		t.Fatal(err)
+	}
+	l := &launcher{cmd: &Cmd{}, out: &console{stdout: io.Discard, stderr: io.Discard}}
+	l.cmd.Dir, l.cmd.Fresh = f.Dir, true
+	release, err := l.takeFolder(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if release(); f.Met().Run != 0 {
+		t.Error("--fresh keeps the record of the run")
+	}
 }

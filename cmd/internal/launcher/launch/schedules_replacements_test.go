@@ -124,19 +124,22 @@ func (w *world) preemptReplacements() {
 	all := w.shuffled(w.machines)
 	first := all[:1+w.random.IntN(len(all)-1)]
 	w.notice(time.Millisecond, first...)
+	if w.maybe() { // A replacement is preempted itself.
+		m := pick(w, first)
+		w.startReplacement(m)
+		w.passAnyStage()
+		w.notice(time.Millisecond, m)
+	}
 	var waiting []*machine
 	for _, m := range first[:1+w.random.IntN(len(first))] {
-		w.replace(m)
-		w.start(m)
-		m.lags.Store(w.maybe())
-		m.slowness.Store(int64(pick(w, []time.Duration{0, 0, 50 * time.Millisecond})))
+		w.startReplacement(m)
 		waiting = append(waiting, m)
 		w.pause(pick(w, []time.Duration{time.Millisecond, 2 * time.Second}))
 	}
 	last, gone := without(all, first...), without(first, waiting...)
 	if len(without(w.brokers(), gone...)) > 0 { // Otherwise the launchers have no relay, and cannot meet.
 		w.await("a replacement to meet the run", func() bool { return slices.ContainsFunc(waiting, w.hasMetRun) })
-		w.pause(pick(w, []time.Duration{time.Millisecond, time.Second, 4 * time.Second, 15 * time.Second}))
+		w.passAnyStage()
 		started := time.AfterFunc(pick(w, []time.Duration{0, 3 * time.Second}), catchUp(waiting))
 		defer started.Stop()
 		apart := time.Millisecond
@@ -152,6 +155,19 @@ func (w *world) preemptReplacements() {
 		w.start(m)
 	}
 	w.recoverUnderScheduler()
+}
+
+// startReplacement starts a new machine, which may have a lagging broker and a slow link.
+func (w *world) startReplacement(m *machine) {
+	w.replace(m)
+	w.start(m)
+	m.lags.Store(w.maybe())
+	m.slowness.Store(int64(pick(w, []time.Duration{0, 0, 50 * time.Millisecond})))
+}
+
+// passAnyStage lets a replacement come as far as its handshake, its fetches, its start or its training.
+func (w *world) passAnyStage() {
+	w.pause(pick(w, []time.Duration{time.Millisecond, time.Second, 4 * time.Second, 15 * time.Second}))
 }
 
 // catchUp returns a function that lets the brokers of the machines' present launchers catch up.

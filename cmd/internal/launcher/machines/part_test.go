@@ -126,6 +126,11 @@ func (w *world) preempt(all []*launcher, apart time.Duration) {
 	}
 }
 
+// passAnyStage lets a replacement come as far as its handshake, its fetches, its start or its training.
+func (w *world) passAnyStage() {
+	w.pass([]time.Duration{instant, w.upTo(4 * time.Second), w.upTo(30 * time.Second)}[w.draw.IntN(3)])
+}
+
 // preemptReplacements preempts some machines, and then all others at any stage of the replacements that have met the run.
 // Each replacement knows only the addresses of the earlier ones. No step may be repeated.
 func (w *world) preemptReplacements() {
@@ -135,6 +140,11 @@ func (w *world) preemptReplacements() {
 	w.resumedAt = reached
 	first := w.drawPlaces()
 	w.preempt(first, instant)
+	if w.draw.IntN(2) == 0 { // A replacement is preempted itself.
+		l := w.replace(first[w.draw.IntN(len(first))].cfg.Place)
+		w.passAnyStage()
+		w.preempt([]*launcher{l}, instant)
+	}
 	var waiting []*launcher
 	for _, l := range first[:1+w.draw.IntN(len(first))] {
 		waiting = append(waiting, w.replace(l.cfg.Place))
@@ -145,7 +155,7 @@ func (w *world) preemptReplacements() {
 		w.step()
 	}
 	if slices.ContainsFunc(waiting, hasMet) { // Otherwise no relay is left, and the machines cannot meet.
-		w.pass([]time.Duration{instant, w.upTo(4 * time.Second), w.upTo(30 * time.Second)}[w.draw.IntN(3)])
+		w.passAnyStage()
 		last := slices.DeleteFunc(slices.Clone(old), func(l *launcher) bool { return slices.Contains(first, l) })
 		hasRelay := slices.ContainsFunc(waiting, func(l *launcher) bool { return w.hasBroker(l) && !l.exited })
 		w.preempt(last, map[bool]time.Duration{true: 2 * time.Second, false: 1}[hasRelay])
