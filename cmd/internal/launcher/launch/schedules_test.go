@@ -318,11 +318,15 @@ func (w *world) loseStore() {
 		return
 	}
 	time.Sleep(machines.Silence + time.Second)
+	for _, m := range others { // The new machines must see each other first. One alone would get the store from these.
+		m.slowness.Store(int64(100 * time.Millisecond))
+	}
 	for _, m := range lost {
 		w.start(m)
 	}
 	w.have(failed, lost...) // Their scripts would submit the job again.
 	for _, m := range others {
+		m.slowness.Store(0)
 		m.signal()
 	}
 	w.have(failed, others...) // They cannot take a checkpoint.

@@ -214,7 +214,7 @@ func (a *agreement) noteRun() {
 			run = other
 		}
 	}
-	if run != 0 && run != a.own.KnownRun {
+	if run != 0 && run != a.own.KnownRun && a.status.Duty != Exit { // The cause of an exit may depend on it.
 		a.update(func(s *State) { s.KnownRun = run })
 	}
 }

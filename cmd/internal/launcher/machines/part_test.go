@@ -150,7 +150,9 @@ func (w *world) preemptReplacements() {
 		waiting = append(waiting, w.replace(l.cfg.Place))
 		w.pass(w.upTo(2 * time.Second))
 	}
-	hasMet := func(l *launcher) bool { return l.own.KnownRun != 0 && !l.own.Locked }
+	hasMet := func(l *launcher) bool { // A shared folder shows the run even after a full restart.
+		return l.own.KnownRun != 0 && !l.own.Locked && (!w.shared || l.own.Replaces || l.own.hasStarted())
+	}
 	for end := w.now + 10*time.Second; w.now < end && !slices.ContainsFunc(waiting, hasMet); {
 		w.step()
 	}
@@ -212,6 +214,22 @@ func TestSecondRunGivesWay(t *testing.T) {
 		if w.awaitSteps(); w.resumedAt >= 0 || !strings.Contains(young[0].own.Error+young[1].own.Error, "h0 has an earlier one") {
 			w.fail("the first run was disturbed, or the second has not said why it ends")
 		}
+	}
+}
+
+// A launcher may learn of its run's job after it has decided to join the other run. Its folder must then stay without one.
+func TestSecondRunMeetsTheFirstWhileItOpens(t *testing.T) {
+	w, old := trainedFor(t, 3, withLeast(2))
+	list := List{w.list[0], w.newHost(), w.newHost()}
+	w.isolate(old, time.Hour)
+	opener, other := w.start(list, 1), w.start(list, 2)
+	w.await("a plan", time.Minute, func() bool { return opener.own.hasPlan() && other.own.hasPlan() })
+	opener.busy, other.busy = w.now+time.Hour, w.now+time.Hour
+	clear(w.cuts)
+	w.await("the decision", time.Minute, func() bool { return other.status.Duty == Exit })
+	opener.update(func(s *State) { s.KnownRun = s.Plan.Run })
+	if w.pass(time.Second); other.own.side().HasJob {
+		w.fail("the launcher would join the first run with a folder of the second")
 	}
 }
 
