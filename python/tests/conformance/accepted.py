@@ -164,7 +164,10 @@ def later_launch(d, run):
 
 
 def rolled_back(d, run):
-    is_lost_batch = d.place == "on_train_batch_end" and d.field[:1] in (("best",), ("metrics",), ("counted",), ("epoch",))
+    saves_there = (run.options["ask"], run.options["ask_in"]) == ("save", "on_train_batch_end")
+    is_in_hook = d.place == "on_train_batch_end" or saves_there and d.place == "on_save_checkpoint"
+    is_later = d.field[:1] in (("best",), ("metrics",), ("counted",), ("epoch",)) or (d.place, d.field) == ("on_save_checkpoint", ("training",))
+    is_lost_batch = is_in_hook and is_later
     return bool(run.failure) and run.failure.how == "rollback" and d.role == "survivor" and (d.kind == "repeats" or is_lost_batch)
 
 
