@@ -108,6 +108,7 @@ class SharedState:
                 "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
                 "plateaus": [s.state_dict() for s in self._schedules.plateaus],
                 "rates": self._schedules.rates,
+                "metrics": dict(self._trainer._logger_connector._callback_metrics),
             }
             if epoch_ends:
                 state["end"] = self._end(within_step)
@@ -179,6 +180,7 @@ class SharedState:
         if state is not None and state["step"] == step:
             self.forget_own()
             self._take(state, step)
+            self._trainer._logger_connector._callback_metrics.update(state.get("metrics", {}))  # 0.9.0 wrote none.
 
     def written_at(self, step: int) -> tuple[int, bool]:
         """Returns what `restore` would return."""
