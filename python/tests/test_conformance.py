@@ -154,7 +154,9 @@ class Seeds(unittest.TestCase):
         self.check("lightning:168", Failure("rollback", "on_train_batch_end", 3, True))
         # The other process goes back to before a validation within a step.
         self.check("lightning:1028", Failure("rollback", "on_before_backward", 3, True), accumulate=3, val_interval=0.5, patience=2)
-        # Such a validation stops the training, and the job has gone back meanwhile.
+        # It goes back to the step of the only validation, and needs its metrics.
+        self.check("lightning:1064", Failure("rollback", "on_save_checkpoint", 7, True), val_epochs=2, accumulate=2, max_steps=8)
+        # A validation within a step stops the training, and the job has gone back meanwhile.
         self.check("lightning:1031", Failure("rollback", "on_validation_batch_start", 1, True), accumulate=2, val_interval=0.5, patience=1)
 
     @long

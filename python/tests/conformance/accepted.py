@@ -120,7 +120,9 @@ def late_stop(d, run):
     is_last_step = d.step >= run.trace_of(True)[-1].step
     if run.options["framework"] == "hf":
         return is_last_step and d.kind == "adds" and d.place in (*BATCH_HOOKS, "on_epoch_begin")
-    return is_last_step and d.kind in ("adds", "lacks") or d.field[:1] in (("best",), ("metrics",))
+    # A validation within the dropped step has the hooks and the step of the one that it has missed.
+    is_dropped = run.trace_of(True)[-1].reads["stop"] and (d.kind == "reorders" or d.field in (("epoch",), ("rate",)))
+    return is_last_step and (d.kind in ("adds", "lacks") or is_dropped) or d.field[:1] in (("best",), ("metrics",))
 
 
 def killed_after_the_end(d, run):

@@ -56,8 +56,8 @@ def _reads(role, want, got):
 
 
 def _distance(differences):
-    """Orders the events that one may be compared with. Weights and losses count last, since they tell least about a hook's place."""
-    return sum(not d.field[-1].startswith(("weights", "loss")) for d in differences), len(differences)
+    """Orders the events that one may be compared with. The epoch tells most about a hook's place, and weights and losses least."""
+    return any(d.field == ("epoch",) for d in differences), sum(not d.field[-1].startswith(("weights", "loss")) for d in differences), len(differences)
 
 
 def _files(want, got):
