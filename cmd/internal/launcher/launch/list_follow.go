@@ -116,14 +116,16 @@ func withNames(text string, hosts machines.List) string {
 // followMachines prints the events of the machines, and records their hosts and terms when those change, until ctx ends.
 func (m *listed) followMachines(ctx context.Context) error {
 	recorded, term, known := m.List, int64(0), int64(0)
+	var beaten []int64
 	machines.Await(ctx, m.peers, func(s machines.Status) bool {
 		m.announcer.update(m.peers)
 		if s.Duty == machines.Work && !slices.Equal(s.Hosts, recorded) {
 			recorded = s.Hosts
 			m.recordHosts()
 		}
-		if run := s.View[m.Place].KnownRun; s.Duty == machines.Work && (s.LatestTerm > term || run != known) {
-			term, known = s.LatestTerm, run
+		own := s.View[m.Place]
+		if s.Duty == machines.Work && (s.LatestTerm > term || own.KnownRun != known || !slices.Equal(own.Holds.Beaten, beaten)) {
+			term, known, beaten = s.LatestTerm, own.KnownRun, own.Holds.Beaten
 			m.remember()
 		}
 		return false

@@ -199,3 +199,23 @@ func TestFreshWithoutAListForgetsItToo(t *testing.T) {
 		t.Error("--fresh keeps the record of the run")
 	}
 }
+
+func TestCopyOfAWithdrawnRequestIsIgnored(t *testing.T) {
+	inRun(t, 3, true, func(w *world) {
+		w.trainPast(w.reached.Load() + 4)
+		a, c := w.waitWithOne(func(_, _ *machine) {})
+		w.says(a, "has fetched the backup")
+		origin, copied := &localrun.Run{Dir: c.dir}, &localrun.Run{Dir: a.dir}
+		h, err := origin.History(jobName)
+		w.check(err)
+		_, err = origin.RequestResume(jobName, fmt.Sprint(h.KeptSteps()[0]))
+		w.check(err)
+		w.await("the copy", func() bool { return copied.Requests() != nil })
+		w.cut(a, c)
+		w.check((&localrun.Run{Dir: c.dir}).Withdraw(jobName))
+		w.startOnly(w.machines...)
+		if w.train(w.machines...); a.hasSaid("gone back") {
+			w.Error("the withdrawn request is applied")
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
 )
@@ -167,4 +168,23 @@ func (w *world) checkFolderHasSteps(m *machine) {
 	if h, err := (&localrun.Run{Dir: m.dir}).History(jobName); err != nil || h.Step() == 0 {
 		w.Errorf("the folder of %s has lost its job: %v", m.name, err)
 	}
+}
+
+func TestPartStartsAgainAfterItsJobWasDeleted(t *testing.T) {
+	inList(t, 3, 2, func(w *world) {
+		present := w.machines[1:]
+		w.startOnly(present...)
+		w.train(present...)
+		store := w.workingCluster().store
+		w.notice(time.Millisecond, present...)
+		time.Sleep(time.Minute) // The servers' leases expire.
+		deletion, err := admin.PlanDeletion(w.Context(), store, jobName, true)
+		w.check(err)
+		w.check(deletion.Do(w.Context(), store, func() {}))
+		for _, m := range present {
+			w.check(os.RemoveAll(w.folderOf(m).Job(jobName)))
+		}
+		w.startOnly(present...)
+		w.train(present...)
+	})
 }

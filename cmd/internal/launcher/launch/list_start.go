@@ -183,6 +183,9 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 		s.Job = m.cmd.Job
 		s.Holds.Requests = nil
 	})
+	if err := m.requests().WithdrawRefused(m.peers.View()); err != nil {
+		return err
+	}
 	return m.requests().Settle(ctx)
 }
 

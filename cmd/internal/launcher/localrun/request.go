@@ -25,6 +25,8 @@ type Request struct {
 	Latest     ledger.CheckpointID `json:"latest"`     // the job's latest checkpoint at the time of the request
 	Timeline   uint64              `json:"timeline"`   // the job's timeline at that time
 	Time       int64               `json:"time"`       // Unix time in milliseconds
+
+	CopiedFrom string `json:"copied_from,omitempty"` // the machine on which it was made, if a launcher has fetched it
 }
 
 // Target names the checkpoint, to follow the words "goes back to".

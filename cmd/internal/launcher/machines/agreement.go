@@ -112,6 +112,7 @@ func (a *agreement) decide(now time.Duration) {
 	a.expire(now)
 	a.noteRun()
 	a.noteReplacing()
+	a.shareBeaten()
 	a.noteSetback()
 	a.refresh()
 	if a.own.Phase != a.phase {

@@ -261,7 +261,7 @@ func (x *exchange) refresh() {
 		}
 	}
 	for place, s := range view {
-		if s.Departs {
+		if s.Departs || !s.hasStarted() && x.own.hasBeaten(s.Holds.Plan.Store) {
 			view[place] = State{}
 		}
 	}

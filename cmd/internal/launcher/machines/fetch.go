@@ -1,9 +1,9 @@
 package machines
 
 import (
-	"cmp"
 	"slices"
 
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/ledger"
 )
 
@@ -52,7 +52,7 @@ func (s Status) Fetches(place int) (all []Fetch) {
 	}
 	for _, i := range Inventories(slices.DeleteFunc(s.Launchers(), func(s State) bool { return !fits(s) }), taker.Stock.Run) {
 		if !i.Latest.Private {
-			all = append(all, i.fetchesOf(taker)...)
+			all = append(all, i.fetchesOf(taker, s.View)...)
 		}
 	}
 	return all
@@ -61,7 +61,7 @@ func (s Status) Fetches(place int) (all []Fetch) {
 // isNew reports whether the machine has never taken part in the run.
 func (s State) isNew() bool { return !s.hasStarted() && (s.Holds.Term == 0 || s.Holds.Jobless) }
 
-func (i Inventory) fetchesOf(taker State) []Fetch {
+func (i Inventory) fetchesOf(taker State, v View) []Fetch {
 	isTaker := func(s State) bool { return s.Host == taker.Host && s.Started == taker.Started }
 	own := i.Among(isTaker)
 	ownBackup, ownFiles := own.newestBackup()
@@ -69,29 +69,47 @@ func (i Inventory) fetchesOf(taker State) []Fetch {
 	offered := i.Among(func(s State) bool { // Other machines only save what would be lost.
 		return !isTaker(s) && (replaces || s.Departs || s.HasNotice() && taker.In(Meeting, Starting))
 	})
-	latest, isOffered := offered.best(func(a, b JobFiles) int {
-		return cmp.Or(a.Compare(b.SeenJob), cmp.Compare(a.Request.Time, b.Request.Time))
-	})
-	if !isOffered {
+	if len(offered.sources) == 0 {
 		return nil
 	}
-	record := Fetch{Job: latest.files.SeenJob, From: latest.Host, RecordFrom: latest.Host}
+	latest := offered.ranked(func(a, b JobFiles) int { return a.Compare(b.SeenJob) })[0]
+	record := latest.recordFetch()
+	kept := i.Among(func(s State) bool { return !s.HasNotice() }).Restorable()
 	var backups []Fetch
-	backup, holder := offered.newestBackup()
-	if staying := i.Among(func(s State) bool { return !s.HasNotice() }); backup.Checkpoint.Compare(ownBackup.Checkpoint) > 0 &&
-		(replaces || backup.Step > staying.Restorable()) {
-		backups = []Fetch{{Job: record.Job, From: holder.Host, Backup: backup.Checkpoint, RecordFrom: latest.Host}}
+	for _, holder := range offered.byBackup() { // Any one file may be damaged.
+		if b := i.backupOf(holder.files); b.Checkpoint.Compare(ownBackup.Checkpoint) > 0 && (replaces || b.Step > kept) {
+			backups = append(backups, Fetch{Job: record.Job, From: holder.Host, Backup: b.Checkpoint, RecordFrom: record.From})
+		}
 	}
-	parts := i.partsFor(own, offered.Among(State.HasNotice), record)
 	// A record without any checkpoint would keep the job from starting over, so a machine takes a whole one first.
 	if len(own.sources) == 0 && (backups != nil || i.newestComplete().Step == 0) {
 		return backups
 	}
-	isBehind := latest.files.Compare(ownFiles.files.SeenJob) > 0 || latest.files.Request.Time > ownFiles.files.Request.Time
-	if len(own.sources) > 0 && isBehind && taker.Phase == Meeting {
-		return slices.Concat([]Fetch{record}, parts, backups)
+	var records []Fetch
+	if len(own.sources) > 0 && taker.Phase == Meeting {
+		if latest.files.Compare(ownFiles.files.SeenJob) > 0 {
+			records = append(records, record)
+		}
+		for _, s := range offered.sources { // A request to go back may be on a machine with older decisions.
+			if q := s.files.Request; q.Time > ownFiles.files.Request.Time && !v.HasWithdrawn(q) {
+				records = append(records, s.recordFetch())
+			}
+		}
 	}
-	return slices.Concat(parts, backups)
+	return slices.Concat(records, i.partsFor(own, offered.Among(State.HasNotice), record), backups)
+}
+
+func (s source) recordFetch() Fetch {
+	return Fetch{Job: s.files.SeenJob, From: s.Host, RecordFrom: s.Host}
+}
+
+// HasWithdrawn reports whether q is a copy of a request that its machine no longer has, although that has kept its folder.
+func (v View) HasWithdrawn(q localrun.Request) bool {
+	isSame := func(other localrun.Request) bool { return other.Job == q.Job && other.Time == q.Time }
+	return q.CopiedFrom != "" && v.Any(func(s State) bool {
+		isListed := slices.ContainsFunc(s.Stock.Jobs, func(files JobFiles) bool { return isSame(files.Request) })
+		return s.Host == q.CopiedFrom && s.Holds.Term > 0 && !isListed && !slices.ContainsFunc(s.Holds.Requests, isSame)
+	})
 }
 
 // partsFor returns the fetches of the parts that would leave with their machines. They belong to the latest checkpoint,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/ledger"
 )
 
@@ -28,6 +29,14 @@ func TestWhatAWaitingReplacementFetches(t *testing.T) {
 		"it has got SIGTERM":         {1, func(_, taker *State) { taker.Notice = true }, nil},
 		"the job is private":         {1, func(old, _ *State) { old.Stock.Jobs[0].Private = true }, nil},
 		"the files have another run": {1, func(old, _ *State) { old.Stock.Run++ }, nil},
+		"two machines have backups":  {2, func(_, _ *State) {}, []uint64{8, 4}},
+		"only a request is new": {1, func(old, taker *State) {
+			old.Stock.Jobs[0].Request, taker.Stock.Jobs = localrun.Request{Job: "fit", Time: 1}, filesAt(12)
+		}, []uint64{0}},
+		"it has withdrawn that request": {1, func(old, taker *State) {
+			old.Stock.Jobs[0].Request, taker.Stock.Jobs = localrun.Request{Job: "fit", Time: 1, CopiedFrom: taker.Host}, filesAt(8)
+			taker.Holds.Term, old.Notice = 1, true
+		}, nil},
 		"the job has gone back": {1, func(old, _ *State) {
 			old.Stock.Jobs[0].Left = []ledger.CheckpointID{old.Stock.Jobs[0].Backup.Checkpoint}
 		}, nil},
@@ -37,6 +46,9 @@ func TestWhatAWaitingReplacementFetches(t *testing.T) {
 			v[place] = State{Phase: Meeting, Host: fmt.Sprint("h", place), Stock: Stock{Run: 5, Takes: true}}
 		}
 		v[0].Stock.Jobs = filesAt(8)
+		if c.place == 2 {
+			v[1].Stock.Jobs = filesAt(4)
+		}
 		c.change(&v[0], &v[c.place])
 		var got []uint64
 		for _, f := range (Status{View: v}).Fetches(c.place) {

@@ -37,6 +37,9 @@ type Note struct {
 	Led  []string `json:"led,omitempty"` // the machines that have led
 
 	Jobless bool `json:"jobless,omitempty"` // The run has no job yet, so any other run may take over the folder.
+	// Beaten lists the later stores that have given way to this one. A folder of such a store that comes back gives way
+	// too, even while this store does not train.
+	Beaten []int64 `json:"beaten,omitempty"`
 
 	Term        int64 `json:"term,omitempty"`         // See [State.Term].
 	StoppedTerm int64 `json:"stopped_term,omitempty"` // See [State.StoppedTerm].
@@ -53,7 +56,7 @@ type Note struct {
 func (s Status) Note(m Machine) Note {
 	own := s.View[m.Place]
 	return Note{Plan: own.Plan, End: own.End, Jobless: own.runWithJob() == 0, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
-		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders}
+		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders, Beaten: own.Holds.Beaten}
 }
 
 // hostsFor returns the machines that have replaced entries of the list.
@@ -147,7 +150,10 @@ func latestHolding(notes map[int]Note) (h Holding) {
 		if !slices.Contains(h.Runs, note.Plan.Run) {
 			h.Runs = append(h.Runs, note.Plan.Run)
 		}
+		h.Beaten = append(h.Beaten, note.Beaten...)
 	}
+	slices.Sort(h.Beaten)
+	h.Beaten = slices.Compact(h.Beaten)
 	return h
 }
 
@@ -226,7 +232,7 @@ func (f Folder) Prepare(note Note, say func(string, ...any)) error {
 
 // clear deletes the place's store, which belongs to an old plan. It deletes its checkpoints too if the run starts over.
 func (f Folder) clear(old Note, plan Plan) error {
-	if err := f.Write(Note{Plan: old.Plan, Jobless: old.Jobless}); err != nil { // A run without a list is known only by its store so far.
+	if err := f.Write(Note{Plan: old.Plan, Jobless: old.Jobless, Beaten: old.Beaten}); err != nil { // A run without a list is known only by its store so far.
 		return err
 	}
 	err := os.RemoveAll(f.Broker())

@@ -1,6 +1,9 @@
 package machines
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // holder names the machine that has last started at a place.
 type holder struct {
@@ -45,3 +48,5 @@ func (all holders) latestTerm() (term int64) {
 	}
 	return term
 }
+
+func (all holders) latestStore() int64 { return slices.MaxFunc(all, holder.compare).Store }

@@ -26,10 +26,10 @@ func (v View) MinMachines() (needed int) {
 }
 
 // LeftOut returns the absent machines that a launch does not wait for: those without which its store was made, or all of
-// them if enough others are present and the run has no job yet.
+// them if enough others are present, and the run has no job yet or is due to be restored.
 func (v View) LeftOut() []int {
 	absent := v.In(Absent)
-	if !v.knowsRun() && len(v)-len(absent) >= v.MinMachines() {
+	if (!v.knowsRun() || v.isRestoreDue() && v.Recovers()) && len(v)-len(absent) >= v.MinMachines() {
 		return absent
 	}
 	without := v[max(0, v.First(State.hasPlan))].Plan.Without
@@ -125,7 +125,7 @@ func (v View) setbackWithoutStore() (greatest Setback, _ error) {
 // noteSetback brings [State.RestoreDue] up to date. The wait begins again whenever other steps would be lost.
 func (a *agreement) noteSetback() {
 	var s Setback
-	if a.own.MinMachines > 0 && !a.view.HasMajority() {
+	if a.own.MinMachines > 0 && !a.view.IsOpen() {
 		s, _ = a.view.setbackWithoutStore()
 	}
 	if s.Job != a.setback.Job || s.From != a.setback.From || s.To != a.setback.To {
@@ -135,6 +135,11 @@ func (a *agreement) noteSetback() {
 	if due := s.Job != "" && a.now-a.setbackSince >= s.Wait(); due != a.own.RestoreDue {
 		a.update(func(s *State) { s.RestoreDue = due })
 	}
+}
+
+// IsOpen reports whether the store has its majority, and a launcher has restored or resumed the jobs in it.
+func (v View) IsOpen() bool {
+	return v.HasMajority() && v.Any(func(s State) bool { return s.Job != "" })
 }
 
 func (v View) isRestoreDue() bool { return v.Any(func(s State) bool { return s.RestoreDue }) }

@@ -331,3 +331,39 @@ func TestSetAsideKeepsTheFilesOfTheLaterStore(t *testing.T) {
 		t.Error(err, missing, notes)
 	}
 }
+
+// A machine of the later store misses the end of the partition, and returns when all launchers start again.
+func TestBeatenStoreStaysBeaten(t *testing.T) {
+	for seed := range 4 {
+		w, all := trainedFor(t, 5, withLeast(3))
+		first := w.job()
+		w.isolate(all[:3], time.Hour)
+		list := slices.Clone(w.list)
+		list[2] = w.newHost()
+		late := w.start(list, 2)
+		w.await("the second store", 2*time.Minute, func() bool { return late.own.Trains() && all[3].own.Trains() })
+		w.losePower(all[4])
+		clear(w.cuts)
+		w.pass(time.Minute + time.Duration(seed)*instant)
+		w.killAll()
+		w.startAll()
+		if w.awaitTraining(); w.jobOf(w.at(0)) != first {
+			w.fail("the older store has not continued")
+		}
+	}
+}
+
+func TestPartialRestoreOutlastsAFurtherLoss(t *testing.T) {
+	w, all := trainedFor(t, 5, withLeast(3))
+	w.startTime = 3 * time.Second
+	for _, l := range all[2:] {
+		w.losePower(l)
+		w.loseDisk(l)
+	}
+	w.replace(2)
+	lost := w.replace(3)
+	w.await("the new store", 2*time.Minute, func() bool { return lost.own.hasPlan() })
+	w.losePower(lost)
+	w.away = []int{3, 4}
+	w.awaitTraining()
+}

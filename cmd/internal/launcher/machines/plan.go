@@ -44,6 +44,7 @@ type Holding struct {
 	Store       bool    `json:",omitzero"` // The folder has this machine's replica of the store of Plan.
 	Term        int64   `json:",omitzero"` // the last term of this machine's place in the folder
 	StoppedTerm int64   `json:",omitzero"` // from the note of that place
+	Beaten      []int64 `json:",omitzero"` // See [Note.Beaten]. The launcher adds those that it learns of.
 
 	// Requests lists the requests of `tributary resume --from` that wait for this start.
 	Requests []localrun.Request `json:",omitzero"`

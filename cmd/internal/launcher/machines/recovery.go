@@ -2,7 +2,6 @@ package machines
 
 import (
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -84,7 +83,7 @@ func (a *agreement) recoverFrom(why error) (Duty, error) {
 
 // latestStore returns the latest store that this launcher has heard of, or that a folder of the given run has.
 func (x *exchange) latestStore(v View, run int64) int64 {
-	latest := slices.MaxFunc(x.holders, holder.compare).Store
+	latest := x.holders.latestStore()
 	for _, s := range v {
 		if s.Holds.Plan.Run == run {
 			latest = max(latest, s.Holds.Plan.Store)

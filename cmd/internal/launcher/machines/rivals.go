@@ -19,6 +19,7 @@ type side struct {
 	PartialRun   bool    `json:",omitzero"` // See [Plan.BeganWithPart].
 	PartialStore bool    `json:",omitzero"` // See [Plan.Without].
 	Deletes      []int64 `json:",omitzero"` // See [Plan.Deletes].
+	Beaten       []int64 `json:",omitzero"` // See [Note.Beaten].
 }
 
 // givesWayTo reports whether s must end for the sake of the other side.
@@ -27,7 +28,7 @@ func (s side) givesWayTo(other side) bool {
 	case s.Run == 0 || other.Run == 0:
 		return false
 	case s.Run == other.Run:
-		return s.PartialStore && s.Store > other.Store && other.Trains
+		return s.PartialStore && s.Store > other.Store && (other.Trains || !s.Trains && slices.Contains(other.Beaten, s.Store))
 	case !s.PartialRun && !other.PartialRun, slices.Contains(s.Deletes, other.Run), slices.Contains(other.Deletes, s.Run):
 		return false
 	case s.HasJob != other.HasJob:
@@ -47,13 +48,14 @@ func (s State) side() side {
 		return side{}
 	}
 	return side{Run: plan.Run, Store: plan.Store, HasJob: hasJob, PartialRun: plan.BeganWithPart, PartialStore: plan.Without != nil,
-		Deletes: plan.Deletes}
+		Deletes: plan.Deletes, Beaten: s.Holds.Beaten}
 }
 
 // side returns this launcher's side. It is the one that it has heard of if it has none, or if that has a later store.
 func (x *exchange) side() side {
 	own := x.own.side()
-	if own.Run == 0 || own.Run == x.heard.Run && own.Store < x.heard.Store {
+	isBeaten := x.own.hasBeaten(x.heard.Store) && x.holders.latestStore() != x.heard.Store // Otherwise it runs after all.
+	if own.Run == 0 || own.Run == x.heard.Run && own.Store < x.heard.Store && !isBeaten {
 		return x.heard
 	}
 	stalls := !x.view.HasMajority() || x.view.Any(func(s State) bool { return s.LacksParts || s.Ends() })
@@ -76,7 +78,7 @@ func (x *exchange) hear(other side) {
 // forgetSide forgets a side of which no launcher has been seen for a while.
 func (x *exchange) forgetSide() {
 	isHeard := func(s State) bool { return s.LatestPlan().Store == x.heard.Store }
-	if x.view.Any(isHeard) || slices.MaxFunc(x.holders, holder.compare).Store == x.heard.Store {
+	if x.view.Any(isHeard) || x.holders.latestStore() == x.heard.Store {
 		x.heardAt = x.now
 	} else if x.now-x.heardAt > findWithin {
 		x.heard = side{}
@@ -94,7 +96,35 @@ func (x *exchange) meetsRival(own side, other hello) bool {
 	if own.givesWayTo(other.Side) {
 		x.giveWayTo(Rival{other.Name, other.Side})
 	}
+	if other.Side.Run == own.Run && other.Side.givesWayTo(own) {
+		x.addBeaten(other.Side.Store)
+	}
 	return own.isRivalOf(other.Side) || x.hasLeft(other.Side)
+}
+
+// mostBeaten is the limit on the length of [Note.Beaten].
+const mostBeaten = 16
+
+// addBeaten adds stores to this launcher's [Holding.Beaten], which keeps the latest ones.
+func (x *exchange) addBeaten(stores ...int64) {
+	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(x.own.Holds.Beaten, stores))))
+	if all = all[max(0, len(all)-mostBeaten):]; !slices.Equal(all, x.own.Holds.Beaten) {
+		x.update(func(s *State) { s.Holds.Beaten = all })
+	}
+}
+
+// shareBeaten makes all machines remember a store that has given way to one of them.
+func (x *exchange) shareBeaten() {
+	for _, s := range x.view {
+		if s.Holds.Beaten != nil {
+			x.addBeaten(s.Holds.Beaten...)
+		}
+	}
+}
+
+// hasBeaten reports whether a later store has given way to that of the launcher's plan or folder.
+func (s State) hasBeaten(store int64) bool {
+	return slices.Contains(s.Holds.Beaten, store) && store > s.LatestPlan().Store
 }
 
 // hasLeft reports whether a side is the one that this machine has just left. Its other launchers need a moment to do the

@@ -57,7 +57,7 @@ type State struct {
 	Seen        []SeenJob `json:",omitzero"` // See [Met.Jobs].
 	Stock       Stock     `json:",omitzero"`
 	Fetched     int64     `json:",omitzero"` // counts the bytes that it has fetched
-	RestoreDue  bool      `json:",omitzero"` // The store has lacked its majority for as long as a restore would cost.
+	RestoreDue  bool      `json:",omitzero"` // The jobs have lacked a working store for as long as a restore would cost.
 	Departs     bool      `json:",omitzero"` // It has ended its parts after a signal, and counts as absent. It only serves its files.
 	GivesWayTo  Rival     `json:",omitzero"` // See [side.givesWayTo].
 

@@ -95,19 +95,21 @@ func (i Inventory) Among(meets func(State) bool) Inventory {
 	return i
 }
 
-// best returns the source that is greatest in an order, and reports whether there is any. Of equal ones it prefers a
-// machine without a signal, because the others need their links for their last files.
-func (i Inventory) best(compare func(a, b JobFiles) int) (_ source, ok bool) {
-	if len(i.sources) == 0 {
-		return source{}, false
-	}
-	stays := func(s source) int {
+// ranked returns the sources from the greatest in an order to the least. Of equal ones it prefers a machine without a
+// signal, because the others need their links for their last files.
+func (i Inventory) ranked(compare func(a, b JobFiles) int) []source {
+	leaves := func(s source) int {
 		if s.HasNotice() {
-			return 0
+			return 1
 		}
-		return 1
+		return 0
 	}
-	return slices.MaxFunc(i.sources, func(a, b source) int { return cmp.Or(compare(a.files, b.files), stays(a)-stays(b)) }), true
+	return slices.SortedStableFunc(slices.Values(i.sources), func(a, b source) int { return cmp.Or(compare(b.files, a.files), leaves(a)-leaves(b)) })
+}
+
+// byBackup returns the sources, with the newest backup of the job's history first.
+func (i Inventory) byBackup() []source {
+	return i.ranked(func(a, b JobFiles) int { return i.backupOf(a).Checkpoint.Compare(i.backupOf(b).Checkpoint) })
 }
 
 // backupOf returns a machine's local backup, or the zero value if the job has gone back behind it.
@@ -120,7 +122,10 @@ func (i Inventory) backupOf(files JobFiles) LocalBackup {
 
 // newestBackup returns the newest backup of the job's history with its machine, or zero values.
 func (i Inventory) newestBackup() (LocalBackup, source) {
-	s, _ := i.best(func(a, b JobFiles) int { return i.backupOf(a).Checkpoint.Compare(i.backupOf(b).Checkpoint) })
+	if len(i.sources) == 0 {
+		return LocalBackup{}, source{}
+	}
+	s := i.byBackup()[0]
 	return i.backupOf(s.files), s
 }
 

@@ -185,7 +185,7 @@ func TestLocalBackupDoesNotFillTheDisk(t *testing.T) {
 	if _, known := freeBytes(dir); !known {
 		t.Skip("the system does not report free space")
 	}
-	if err := makeRoom(dir, 1 << 60); !errors.Is(err, syscall.ENOSPC) {
+	if err := makeRoom(dir, 1<<60); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v", err)
 	}
 }

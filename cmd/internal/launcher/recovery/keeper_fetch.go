@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm"
 	"tributary/ledger"
 )
 
@@ -34,18 +36,17 @@ type fetcher struct {
 	bytes    atomic.Int64
 	paused   map[machines.Fetch]time.Time // until when a fetch is not repeated
 	failures int                          // since the last success
-	requests map[localrun.Request]string  // the hosts from which the folder's requests came
 }
 
 func newFetcher(k *Keeper) *fetcher {
-	return &fetcher{Keeper: k, began: time.Now(), paused: map[machines.Fetch]time.Time{}, requests: map[localrun.Request]string{}}
+	return &fetcher{Keeper: k, began: time.Now(), paused: map[machines.Fetch]time.Time{}}
 }
 
 func (f *fetcher) run(ctx context.Context) {
 	for {
 		var next machines.Fetch
 		machines.Await(ctx, f.m.Peers, func(s machines.Status) (found bool) {
-			f.withdrawRequests(s)
+			f.withdrawRequests(s.View)
 			next, found = f.next(s)
 			return found
 		})
@@ -111,8 +112,10 @@ func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
 }
 
 func (f *fetcher) fetch(ctx context.Context, x machines.Fetch) error {
-	hasRecord := f.hasRecord(x.Job)
-	if x.Part != (ledger.Part{}) && hasRecord {
+	if err := comm.ValidToken(x.Job.Name); err != nil { // It becomes a part of paths.
+		return err
+	}
+	if x.Part != (ledger.Part{}) && f.hasRecord(x.Job) {
 		return f.fetchPart(ctx, x)
 	}
 	var r jobRecord
@@ -237,7 +240,7 @@ func (f *fetcher) install(x machines.Fetch, r jobRecord) error {
 	} else if decided.Progress().Compare(old.State.Progress()) > 0 {
 		err = writeRecord(dir, r.Label, decided)
 	}
-	return errors.Join(err, f.takeRequest(r.Request, x.RecordFrom), f.announceFolder())
+	return errors.Join(err, f.takeRequest(r.Request, x), f.announceFolder())
 }
 
 // create makes the folder of a job appear at once. It replaces that of a deleted job with the same name.
@@ -270,27 +273,24 @@ func writeRecord(dir string, label []byte, decided *ledger.Record) error {
 }
 
 // takeRequest copies a request to go back, which would else be lost with the machine on which it was made.
-func (f *fetcher) takeRequest(q localrun.Request, from string) error {
-	if q.Time <= f.m.requestFor(q.Job).Time {
+func (f *fetcher) takeRequest(q localrun.Request, x machines.Fetch) error {
+	q.CopiedFrom = cmp.Or(q.CopiedFrom, x.RecordFrom)
+	if q.Job != x.Job.Name || q.Time <= f.m.requestFor(q.Job).Time || f.m.view().HasWithdrawn(q) {
 		return nil
 	}
-	f.requests[q] = from
 	return (&localrun.Run{Dir: f.m.Folder.Dir}).WriteRequest(q)
 }
 
 // withdrawRequests removes the copies of requests that were withdrawn on their machines.
-func (f *fetcher) withdrawRequests(s machines.Status) {
-	for q, host := range f.requests {
-		lacks := func(files machines.JobFiles) bool { return files.Name == q.Job && files.Request != q }
-		if !s.View.Any(func(s machines.State) bool { return s.Host == host && slices.ContainsFunc(s.Stock.Jobs, lacks) }) {
+func (f *fetcher) withdrawRequests(v machines.View) {
+	for _, files := range v[f.m.Place].Stock.Jobs {
+		q := files.Request
+		if !v.HasWithdrawn(q) || f.m.requestFor(q.Job) != q {
 			continue
 		}
-		delete(f.requests, q)
-		if f.m.requestFor(q.Job) != q {
-			continue
-		}
-		if err := errors.Join((&localrun.Run{Dir: f.m.Folder.Dir}).Withdraw(q.Job), f.announceFolder()); err != nil {
-			f.m.Say("warning: this machine keeps a request to go back that %s has withdrawn: %v", host, err)
+		// After a failure the next turn tries again, and the start ignores the copy.
+		if (&localrun.Run{Dir: f.m.Folder.Dir}).Withdraw(q.Job) == nil {
+			_ = f.announceFolder()
 		}
 	}
 }

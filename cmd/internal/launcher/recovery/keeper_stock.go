@@ -48,7 +48,7 @@ func (r *stockReader) read(s machines.Status) machines.Stock {
 	places := []int{r.m.Place}
 	if r.isShared { // Only a restore with a part of the list needs these lists, and one launcher can make them all.
 		places = nil
-		if own.MinMachines > 0 && !v.HasMajority() && v.First(func(s machines.State) bool { return s.Phase != machines.Absent }) == r.m.Place {
+		if own.MinMachines > 0 && !v.IsOpen() && v.First(func(s machines.State) bool { return s.Phase != machines.Absent }) == r.m.Place {
 			places = v.Where(func(machines.State) bool { return true })
 		}
 	}

@@ -52,6 +52,9 @@ func TestFailedFetchKeepsTheOlderBackup(t *testing.T) {
 		if fetch(size, backup[:size/2]) == nil || fetch(size, damaged) == nil {
 			r.Error("a damaged backup is accepted")
 		}
+		if err := newFetcher(&Keeper{m: m.Machine}).fetch(r.Context(), machines.Fetch{Job: machines.SeenJob{Name: "../fit"}}); err == nil {
+			r.Error("a path is accepted as a job's name")
+		}
 		described.Checkpoint.Step++
 		r.fails(fetch(size, backup), "another backup")
 		if got := m.backupStep(); got != described.Step {

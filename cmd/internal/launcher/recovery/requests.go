@@ -55,6 +55,7 @@ func (r Requests) ApplyAll(ctx context.Context, m Machine) error {
 	for _, s := range m.view() {
 		all = append(all, s.Holds.Requests...)
 	}
+	all = slices.DeleteFunc(all, m.view().HasWithdrawn)
 	err := r.apply(ctx, all, func() (string, error) {
 		s := m.status()
 		if s.Duty != machines.Work {
@@ -69,10 +70,11 @@ func (r Requests) ApplyAll(ctx context.Context, m Machine) error {
 	return err
 }
 
-// WithdrawRefused removes the requests that a launcher has refused from this machine's folder.
+// WithdrawRefused removes the requests that a launcher has refused from this machine's folder, and the copies of
+// withdrawn ones.
 func (r Requests) WithdrawRefused(v machines.View) (err error) {
 	for _, q := range r.Folder.Requests() {
-		if v.Any(func(s machines.State) bool { return slices.Contains(s.Refused, q) }) {
+		if v.Any(func(s machines.State) bool { return slices.Contains(s.Refused, q) }) || v.HasWithdrawn(q) {
 			err = errors.Join(err, r.Folder.Withdraw(q.Job))
 		}
 	}

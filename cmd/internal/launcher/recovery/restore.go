@@ -76,7 +76,9 @@ func (r *Restorer) lostJobs() (lost []machines.SeenJob) {
 // awaitsLostJob reports whether the scripts would start a job over, although an absent machine may have its files.
 func (r *Restorer) awaitsLostJob() bool {
 	v := r.m.view()
-	hasNothing := r.isNew && len(r.restored) == 0 && v[r.m.Place].KnownRun != 0
+	store := v[r.m.Place].Plan.Store
+	wasDeleted := v.Any(func(s machines.State) bool { return s.Holds.Store && s.Holds.Plan.Store == store }) // The store is older than this launch.
+	hasNothing := r.isNew && !wasDeleted && len(r.restored) == 0 && v[r.m.Place].KnownRun != 0
 	return (hasNothing || len(r.lostJobs()) > 0) && v.Any(isAway) && !v[r.m.Place].HasBackup
 }
 
