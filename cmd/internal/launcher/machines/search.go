@@ -35,6 +35,9 @@ func (x *exchange) worthCalling() (hosts List) {
 		if x.own.Phase == Meeting && !s.hasStarted() && place != x.cfg.Place { // The list or the holder may be outdated.
 			hosts = append(hosts, x.cfg.List[place], x.holders[place].Host)
 		}
+		if x.own.hasStarted() && !x.view.HasMajority() && s.isPresent() && !s.hasStarted() { // A newcomer hides a holder that may answer again.
+			hosts = append(hosts, x.holders[place].Host)
+		}
 	}
 	if !reachesMajority {
 		hosts = slices.Concat(hosts, x.cfg.Notes[x.cfg.Place].hostsFor(x.cfg.List), x.hosts)
