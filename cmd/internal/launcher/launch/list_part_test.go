@@ -11,6 +11,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/tier"
 )
 
 // inList calls test with a world in which the machines are down, and have --until-finished and --min-machines.
@@ -63,7 +64,6 @@ func TestMachineThatNeverComesChangesNoStatus(t *testing.T) {
 	})
 }
 
-// The brokers' folders belong to the plan after the crash, but only stand-ins can complete the store.
 func TestCrashBeforeThePartialStoreExists(t *testing.T) {
 	inList(t, 3, 2, func(w *world) {
 		present := w.machines[1:]
@@ -74,6 +74,26 @@ func TestCrashBeforeThePartialStoreExists(t *testing.T) {
 		w.refusesStandIns.Store(false)
 		w.startOnly(present...)
 		w.train(present...)
+	})
+}
+
+// The brokers' folders belong to the new store after the crash, but only stand-ins can complete it.
+func TestCrashBeforeTheRestoredStoreExists(t *testing.T) {
+	tier.Long(t)
+	inList(t, 3, 2, func(w *world) {
+		a, b := w.machines[0], w.machines[1]
+		w.settleWithBackups()
+		w.allowRestore(a)
+		w.refusesStandIns.Store(true)
+		w.cut(w.machines[1:]...)
+		w.replaceDisk(b)
+		b.name, w.flags.Machines = "b2", "a,b2,c"
+		w.start(b)
+		w.says(b, "waiting for the brokers")
+		w.cut(a, b)
+		w.refusesStandIns.Store(false)
+		w.startOnly(a, b)
+		w.train(a, b)
 	})
 }
 
