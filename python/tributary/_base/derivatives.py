@@ -46,7 +46,9 @@ def derive(session: "Session", rank: int, functions: Mapping[str, Optional[Calla
         what = query["what"]
         function = functions[what]
         if function is None:
-            raise Invalid(f"the optimizer {session.rule} needs more than gradients: pass step(…, {what}={SIGNATURES[what]})")
+            raise Invalid(
+                f"the optimizer {session.rule} needs more than gradients: pass step(…, {what}={SIGNATURES[what]})"
+            )
         arguments = [session._views(query["params"], writable=False)]
         if what == "hvp":
             arguments.append(session._views(0, writable=False))
