@@ -93,6 +93,10 @@ class Seeds(unittest.TestCase):
         self.check("hf:1029", Failure("stay away", "on_evaluate", 4, True), ask="should_evaluate", ask_in="on_log", ask_at=2,
                    eval="steps", every=2, log="steps", log_every=2, max_steps=4, patience=0)
 
+    def test_trainer_repeats_a_save_in_training_mode(self):
+        """The other process has already helped with the evaluation that follows that save."""
+        self.check("hf:7001", Failure("stay away", "on_evaluate", 3, True), save="steps", every=3, eval="epoch", accumulate=3, batches=3)
+
     def test_trainer_steers_by_saves_and_logs(self):
         for event in "on_save", "on_log":
             with self.subTest(event):

@@ -46,6 +46,7 @@ class StepEnds:
         self._warn = WarnOnce()
         self._has_begun = False  # whether the evaluation before the first step is over
         self._has_trained = False
+        self._was_training = False  # the model's mode at the end of this process's last step
         self._stopping = False
 
     @property
@@ -90,6 +91,7 @@ class StepEnds:
         if step <= before:
             return
         self._rate = rate
+        self._was_training = self._model.training
         for passed in range(before + 1, step):  # The job has gone on without this process.
             self.totals.note_own(passed, loss)
             trainer._set_step(passed)
@@ -311,7 +313,10 @@ class StepEnds:
         handler = trainer.callback_handler
         seen = self._asked
         obeys = self._has_job_figures
+        if self._was_training and not self._model.training:  # It has evaluated since.
+            self._model.train()
         if not seen and trainer.state.global_step != step - 1:
+            self.kept.load_callbacks(saved["callbacks"])  # After a rollback, their own state is that of a later step.
             trainer._set_step(step - 1)
             self.begin_epoch()
             if obeys:
