@@ -369,18 +369,20 @@ func TestPartialRestoreOutlastsAFurtherLoss(t *testing.T) {
 }
 
 // Each side takes its newcomer for the other's relay. No third broker tells it that the old machine answers again.
-func TestTwoOfThreeFindEachOtherBehindNewcomers(t *testing.T) {
-	w, all := trainedFor(t, 3, nil)
-	w.losePower(all[2])
-	a, b := w.newHost(), w.newHost()
-	for _, near := range []string{"h0", b} {
-		for _, far := range []string{"h1", a} {
-			w.cut(near, far, time.Minute)
+func TestTwoBrokersFindEachOtherBehindNewcomers(t *testing.T) {
+	for _, size := range []int{3, 4} { // The fourth machine tells the newcomers of the old machines.
+		w, all := trainedFor(t, size, nil)
+		w.losePower(all[2])
+		a, b := w.newHost(), w.newHost()
+		for _, near := range []string{"h0", b, "h3"}[:size-1] {
+			for _, far := range []string{"h1", a} {
+				w.cut(near, far, time.Minute)
+			}
 		}
-	}
-	w.pass(20 * time.Second)
-	newcomers := []*launcher{w.start(List{"h0", b, "h2"}, 1), w.start(List{a, "h1", "h2"}, 0)}
-	for _, l := range newcomers {
-		w.exits(l, 2*time.Minute, "has that entry and answers")
+		w.pass(20 * time.Second)
+		newcomers := []*launcher{w.start(append(List{"h0", b}, w.list[2:]...), 1), w.start(append(List{a}, w.list[1:]...), 0)}
+		for _, l := range newcomers {
+			w.exits(l, 2*time.Minute, "has that entry and answers")
+		}
 	}
 }

@@ -35,7 +35,7 @@ func (x *exchange) worthCalling() (hosts List) {
 		if x.own.Phase == Meeting && !s.hasStarted() && place != x.cfg.Place { // The list or the holder may be outdated.
 			hosts = append(hosts, x.cfg.List[place], x.holders[place].Host)
 		}
-		if x.own.hasStarted() && !x.view.HasMajority() && s.isPresent() && !s.hasStarted() { // A newcomer hides a holder that may answer again.
+		if x.own.hasStarted() && !x.view.HasMajority() && place < len(x.contacts) && !s.hasStarted() { // A newcomer may hide a holder that answers again.
 			hosts = append(hosts, x.holders[place].Host)
 		}
 	}
