@@ -272,8 +272,8 @@ class Closure:
         outputs = [x for x in outputs if isinstance(x, torch.Tensor) and x.requires_grad]
         if not outputs or any(x.dim() == 0 or x.shape[-1] < 2 for x in outputs):
             raise Invalid(
-                f"the optimizer {self._member.rule} samples labels from the model's logits, and the closure has computed "
-                "none: end it with return loss, logits, with two or more classes in the last dimension"
+                f"the optimizer {self._member.rule} samples labels from the model's logits, and the closure has "
+                "computed none: end it with return loss, logits, with two or more classes in the last dimension"
             )
         logits = torch.cat([x.reshape(-1, x.shape[-1]) for x in outputs]).float()
         generator = torch.Generator().manual_seed(seed + self._member.site.me)
@@ -287,7 +287,7 @@ class Closure:
         full = self._full_pass
         if full is None:
             raise Invalid(
-                f"the optimizer {self._member.rule} needs the gradient over all examples of a rank: call step() after each "
-                "batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
+                f"the optimizer {self._member.rule} needs the gradient over all examples of a rank: call step() "
+                "after each batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
             )
         return full.loss, full.gradients
