@@ -85,12 +85,18 @@ def hooks_of_ranks(d, run):
     return (d.role, d.kind) == ("survivor", "repeats") and d.place in BATCH_HOOKS
 
 
-def _reads_validation(d):
-    return d.role == "survivor" and d.place in BATCH_HOOKS and d.field[:1] in (("metrics",), ("best",), ("stop",))
+def _is_save_of_batch(d, run):
+    """Reports whether the hook may be within on_train_batch_end, where the script saves. The files are compared too."""
+    return d.place == "on_save_checkpoint" and (run.options["ask"], run.options["ask_in"]) == ("save", "on_train_batch_end")
+
+
+def _reads_validation(d, run):
+    is_in_batch = d.place in BATCH_HOOKS or _is_save_of_batch(d, run)
+    return d.role == "survivor" and is_in_batch and d.field[:1] in (("metrics",), ("best",), ("stop",))
 
 
 def inner_validation(d, run):
-    return _reads_validation(d) and "serves several ranks and validates within a step" in run.log
+    return _reads_validation(d, run) and "serves several ranks and validates within a step" in run.log
 
 
 def old_weights(d, run):
@@ -147,7 +153,7 @@ def repeated_step(d, run):
     if run.options["framework"] == "hf":
         return run.failure.how == "rollback" and d.field == ("weights",) and d.place in ("on_epoch_begin", "on_step_begin")
     hooks = BATCH_HOOKS | {"on_train_epoch_start"} if run.failure.how == "rollback" else BATCH_HOOKS
-    return d.field == ("weights",) and d.place in hooks or run.options["accumulate"] > 1 and _reads_validation(d)
+    return d.field == ("weights",) and d.place in hooks or run.options["accumulate"] > 1 and _reads_validation(d, run)
 
 
 def second_call(d, run):
@@ -166,8 +172,7 @@ def later_launch(d, run):
 
 
 def rolled_back(d, run):
-    saves_there = (run.options["ask"], run.options["ask_in"]) == ("save", "on_train_batch_end")
-    is_in_hook = d.place == "on_train_batch_end" or saves_there and d.place == "on_save_checkpoint"
+    is_in_hook = d.place == "on_train_batch_end" or _is_save_of_batch(d, run)
     is_later = d.field[:1] in (("best",), ("metrics",), ("counted",), ("epoch",)) or (d.place, d.field) == ("on_save_checkpoint", ("training",))
     is_lost_batch = is_in_hook and is_later
     return bool(run.failure) and run.failure.how == "rollback" and d.role == "survivor" and (d.kind == "repeats" or is_lost_batch)
