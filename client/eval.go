@@ -45,6 +45,13 @@ func (p *pulls) wantPoint(point optim.Point, v uint64) {
 	}
 }
 
+// dropOtherPoint forgets the download of another vector, which a failed read has left. It may have the same version.
+func (p *pulls) dropOtherPoint(point optim.Point) {
+	if p.eval.point != point {
+		p.eval = evaluation{}
+	}
+}
+
 // Evaluated returns, once, the vector that Evaluate requested; ok is false until it has arrived. The error is
 // wire.ErrGone if the shards no longer hold version v, or if the job was rolled back and the application has not yet
 // been informed.
@@ -148,6 +155,7 @@ func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]floa
 			return true
 		}
 		rewinds = w.ses.stats.Rewinds
+		w.ses.pulls.dropOtherPoint(point)
 		var ok bool
 		if x, ok, err = w.ses.Evaluated(v); ok {
 			return true

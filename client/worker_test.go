@@ -77,3 +77,16 @@ func TestWorkerReadsOptimizerStateAndShadow(t *testing.T) {
 		j.wantError(err, wire.ErrGone)
 	})
 }
+
+func TestLateAnswerIsNotTakenForAnotherTensor(t *testing.T) {
+	sets := []string{"optimizer.hyper.momentum=0.5", "optimizer.shadow={reference: true, rate: 1, every: 2}"}
+	serveJob(t, plainSteps, sets, func(j servedJob) {
+		w := j.join("a")
+		j.push(w, j.pull(w), 1)
+		work := j.pull(w)
+		j.check(w.AbandonSlot(j.ctx, work, w.Plan().Rule.Shadow.Slot))
+		momentum, err := w.Slot(j.ctx, work, 0)
+		j.check(err)
+		j.wantAll("the momentum", momentum, 1)
+	})
+}
