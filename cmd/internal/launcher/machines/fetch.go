@@ -43,7 +43,8 @@ func (s Status) Launchers() []State {
 // Fetches returns what the machine at a place should fetch, the most urgent first.
 func (s Status) Fetches(place int) (all []Fetch) {
 	taker := s.View[place]
-	if !taker.Stock.Takes || taker.HasNotice() || !s.View.IsKeeper(place) || taker.Phase != Meeting && s.View.GoesOn() {
+	leavesSide := taker.HasNotice() || taker.GivesWayTo.Host != ""
+	if !taker.Stock.Takes || leavesSide || !s.View.IsKeeper(place) || taker.Phase != Meeting && s.View.GoesOn() {
 		return nil
 	}
 	fits := func(other State) bool { // The decisions of a later store must not outlast it in a folder of an earlier one.

@@ -27,6 +27,7 @@ func TestWhatAWaitingReplacementFetches(t *testing.T) {
 		"it comes after the keepers": {MostKeepers, func(_, _ *State) {}, nil},
 		"its folder is shared":       {1, func(_, taker *State) { taker.Stock.Takes = false }, nil},
 		"it has got SIGTERM":         {1, func(_, taker *State) { taker.Notice = true }, nil},
+		"its side gives way":         {1, func(_, taker *State) { taker.GivesWayTo.Host = "x" }, nil},
 		"the job is private":         {1, func(old, _ *State) { old.Stock.Jobs[0].Private = true }, nil},
 		"the files have another run": {1, func(old, _ *State) { old.Stock.Run++ }, nil},
 		"two machines have backups":  {2, func(_, _ *State) {}, []uint64{8, 4}},
