@@ -91,8 +91,9 @@ def _is_save_of_batch(d, run):
 
 
 def _reads_validation(d, run):
-    is_in_batch = d.place in BATCH_HOOKS or _is_save_of_batch(d, run)
-    return d.role == "survivor" and is_in_batch and d.field[:1] in (("metrics",), ("best",), ("stop",))
+    begins_again = d.place == "on_train_epoch_start" and bool(run.failure) and run.failure.how == "rollback"
+    is_in_step = d.place in BATCH_HOOKS or _is_save_of_batch(d, run) or begins_again
+    return d.role == "survivor" and is_in_step and d.field[:1] in (("metrics",), ("best",), ("stop",))
 
 
 def inner_validation(d, run):
@@ -178,6 +179,13 @@ def rolled_back(d, run):
     return bool(run.failure) and run.failure.how == "rollback" and d.role == "survivor" and (d.kind == "repeats" or is_lost_batch)
 
 
+def lost_optimizer_state(d, run):
+    if not run.failure or run.failure.how != "rollback" or "state_dict() is without optimizer state" not in run.log:
+        return False
+    is_last = d.path.endswith(f"checkpoint-{run.trace_of(True)[-1].step}/optimizer.pt")
+    return is_last and "a callback ends the training" in run.log and (d.field == ("missing",) or d.kind == "reads" and d.got is None)
+
+
 ROWS = [
     Row("", further_entries,
         "A checkpoint has a few additional entries. It has the random state of only one process, because the job derives "
@@ -221,6 +229,9 @@ ROWS = [
     Row("hf", leaders_request,
         "A log, evaluation or save that only the leader requests, as in `on_evaluate`, does not reach callbacks with "
         "`in_every_process` in the other processes. A warning names the callback that requests it."),
+    Row("hf", lost_optimizer_state,
+        "If a callback ends the training at the very step to which the job has just rolled back, that step's checkpoint may "
+        "lack the optimizer's state. A warning says so."),
     Row("hf", skipped_method, "A subclass's method does not run if only the original training loop calls it. A warning names it."),
     Row("lightning", whole_validation,
         "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
