@@ -110,6 +110,29 @@ func (w *world) removeStrays() {
 	}
 }
 
+// endUnrelatedRuns does what the manual asks of the operator if two runs train, and no list names a machine of the other.
+func (w *world) endUnrelatedRuns() {
+	of := func(run int64) []*launcher {
+		return slices.DeleteFunc(slices.Clone(w.launchers), func(l *launcher) bool { return l.own.KnownRun != run })
+	}
+	trains := func(l *launcher) bool { return l.own.Trains() }
+	names := func(side, other []*launcher) bool {
+		return slices.ContainsFunc(side, func(l *launcher) bool {
+			return slices.ContainsFunc(other, func(o *launcher) bool { return slices.Contains(l.cfg.List, o.host) })
+		})
+	}
+	stray := w.find(func(l *launcher) bool { return l.own.Trains() && l.own.KnownRun != w.run })
+	if stray == nil {
+		return
+	}
+	kept, ended := of(w.run), of(stray.own.KnownRun)
+	if slices.ContainsFunc(kept, trains) && !names(kept, ended) && !names(ended, kept) {
+		for _, l := range ended {
+			w.kill(l)
+		}
+	}
+}
+
 // preempt signals launchers, and takes their disks when they have ended. Their places get new addresses, or keep theirs.
 func (w *world) preempt(all []*launcher, apart time.Duration) {
 	for _, l := range all {

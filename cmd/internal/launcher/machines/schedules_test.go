@@ -82,6 +82,7 @@ func (w *world) recover() {
 	w.await("all machines to train", 4*time.Minute, func() bool {
 		if w.now > healed+30*time.Second {
 			w.removeStrays()
+			w.endUnrelatedRuns()
 		}
 		if w.away != nil && w.now > healed+90*time.Second {
 			w.checkNeedsAbsent()
