@@ -83,6 +83,9 @@ type agreement struct {
 	setbackSince  time.Duration
 	sawFinish     bool // The last launch that it has seen has finished the jobs.
 
+	mayResume    bool  // It is closing, and returns to the handshake if signals have stopped the run.
+	finishedTerm int64 // the highest term when it began to close
+
 	obstacle     error         // see [View.obstacle]
 	unobstructed time.Duration // when that last changed, or was nil
 }
@@ -181,13 +184,23 @@ func (a *agreement) depart() {
 
 // finish enters the phase Closing. failed is true if the launcher will exit with an error.
 func (a *agreement) finish(end End, failed bool) {
+	a.mayResume = a.cfg.UntilFinished && end != Finished && !failed
+	a.finishedTerm = a.holders.latestTerm()
 	a.update(func(s *State) {
 		s.Notice = s.HasNotice()
-		s.Resumes = a.cfg.UntilFinished && s.Interrupted && end != Finished && !failed
 		s.Phase = Closing
 		s.End = end
-		if s.Interrupted && end == Stopped {
-			s.ClosedTerm = a.holders.latestTerm()
+		if s.Interrupted {
+			a.closeInterrupted(s)
 		}
 	})
+}
+
+// closeInterrupted notes in the state of a closing launcher that signals have stopped the run.
+func (a *agreement) closeInterrupted(s *State) {
+	s.Interrupted = true
+	s.Resumes = a.mayResume
+	if s.End == Stopped {
+		s.ClosedTerm = a.finishedTerm
+	}
 }

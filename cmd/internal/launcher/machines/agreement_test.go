@@ -116,6 +116,21 @@ func TestTwoSignalsAmongTheBrokers(t *testing.T) {
 	}
 }
 
+func TestLauncherHearsOfSignalsAfterTheStop(t *testing.T) {
+	w, all := training(t, 4)
+	w.signal(all[1])
+	w.signal(all[2])
+	w.await("the decision to stop", time.Minute, func() bool { return all[1].own.Interrupted || all[2].own.Interrupted })
+	late := all[3]
+	if late.own.Interrupted {
+		w.fail("%s has heard of the signals too early for this test", late.host)
+	}
+	late.finish(w.stopJob(late), false)
+	if w.pass(30 * time.Second); late.exited {
+		w.fail("%s has exited, although the job is unfinished", late.host)
+	}
+}
+
 func TestMachineSleepsThroughAStop(t *testing.T) {
 	w, all := training(t, 4)
 	w.freeze(all[3], 20*time.Second)

@@ -10,7 +10,7 @@ import (
 // whileRunning returns the duty of a launcher that has a plan, and has not stopped the jobs yet.
 func (a *agreement) whileRunning() (Duty, error) {
 	v := a.view
-	if !a.own.Interrupted && v.Any(func(s State) bool { return s.Interrupted }) {
+	if !a.own.Interrupted && v.Any(isInterrupted) {
 		a.update(func(s *State) { s.Interrupted = true })
 	}
 	outdated := a.own.missedStop(v.stoppedTerm(a.own.Plan.Store)) || a.own.isSuperseded(a.latestStore(v, a.own.Plan.Run))
@@ -38,6 +38,8 @@ func (a *agreement) whileRunning() (Duty, error) {
 	}
 	return Work, nil
 }
+
+func isInterrupted(s State) bool { return s.Interrupted }
 
 // startLimit is how long machines with a signal wait for a launcher that is still starting.
 const startLimit = time.Minute
@@ -85,6 +87,9 @@ func (a *agreement) whileLeaving() (Duty, error) {
 
 // whileClosing keeps a launcher until no other needs its broker and its server.
 func (a *agreement) whileClosing() Duty {
+	if !a.own.Interrupted && a.view.Any(isInterrupted) { // Its scripts saw the job stop before it heard of the signals.
+		a.update(a.closeInterrupted)
+	}
 	resumed := func(s State) bool { return s.StoppedTerm >= a.own.Term }
 	hasReceiver := a.view.Any(State.TakesCopies)
 	copies := func(s State) bool { return hasReceiver && s.needsCopies() }
