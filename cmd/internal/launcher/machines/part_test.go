@@ -104,7 +104,8 @@ func (w *world) removeStrays() {
 	}
 	for _, l := range w.launchers {
 		isMember := func(host string) bool { return slices.Contains(members, host) }
-		if len(members) == len(w.list)-len(w.away) && l.own.KnownRun != w.run && !slices.ContainsFunc(l.cfg.List, isMember) {
+		isOutside := l.own.KnownRun != w.run || !l.own.hasStarted()
+		if len(members) == len(w.list)-len(w.away) && isOutside && !slices.ContainsFunc(l.cfg.List, isMember) {
 			w.kill(l)
 		}
 	}
