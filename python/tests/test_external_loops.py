@@ -152,7 +152,7 @@ class Loops(WithFaults):
 
         run(lambda state: state["sum"].add_(1), until=3)
         self.assertEqual(run(lambda state: state["sum"].add_(1))["sum"], STEPS)
-        self.assertEqual(self.said("store="), self.said("resuming"))
+        self.assertEqual(self.said("store="), [])
         self.new_job()
         run(lambda state: state.update(count=state["count"] + 1), until=3)
         self.assertEqual(len(self.said("a step hook changes the dictionary in store=")), 1, self.warnings)
