@@ -150,6 +150,9 @@ func (x *exchange) noteAnswer(c *contact, m message) {
 
 // learn makes h the holder of a place, unless a later one is known.
 func (x *exchange) learn(place int, h holder) {
+	if x.own.hasBeaten(h.Store) && x.side().Trains { // A launcher that has met both sides may still pass these on.
+		return
+	}
 	if old := x.holders[place]; h.follows(old) {
 		x.holders[place] = h
 		x.former.retire(place, old, x.now)

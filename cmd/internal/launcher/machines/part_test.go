@@ -377,6 +377,18 @@ func TestBeatenStoreStaysBeaten(t *testing.T) {
 	}
 }
 
+// A machine on a third side of a partition has met the store that gives way, and then passes its holders to the winner.
+func TestHoldersOfABeatenStoreReplaceNoMachine(t *testing.T) {
+	w, all := trainedFor(t, 3, withLeast(2))
+	winner := all[0]
+	beaten := winner.own.Plan.Store + 1
+	winner.addBeaten(beaten)
+	winner.learnAll(holders{{Host: "x", Term: winner.own.Term + 1, Store: beaten}})
+	if w.pass(time.Minute); winner.exited || !w.trains() {
+		w.fail("the older store has not trained undisturbed")
+	}
+}
+
 func TestPartialRestoreOutlastsAFurtherLoss(t *testing.T) {
 	w, all := trainedFor(t, 5, withLeast(3))
 	w.startTime = 3 * time.Second
