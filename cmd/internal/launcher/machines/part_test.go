@@ -422,3 +422,17 @@ func TestTwoBrokersFindEachOtherBehindNewcomers(t *testing.T) {
 		}
 	}
 }
+
+func TestNewRelayFindsAllWaitingMachinesAtOnce(t *testing.T) {
+	w, all := trainedFor(t, 8, nil)
+	brokers := len(all[0].contacts)
+	w.preempt(all[:brokers], instant)
+	w.pass(5 * time.Second)
+	relay := w.replace(0)
+	w.pass(2 * pingEvery)
+	for place := brokers; place < len(all); place++ {
+		if !relay.view[place].isPresent() {
+			w.fail("%s has not found %s", relay.host, all[place].host)
+		}
+	}
+}

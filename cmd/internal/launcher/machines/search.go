@@ -8,17 +8,27 @@ import (
 // A launcher learns of new machines from the relays. If the relays' machines have all been replaced, it needs the calls
 // in this file: launchers that miss others greet one address after another, and both ends note which launcher they have met.
 
-// lookUp greets the next machine that may know the current hosts, or may not know this one.
+// lookUp greets the next machines that may know the current hosts, or may not know this one.
 func (x *exchange) lookUp() {
 	if x.now < x.lookUpAt {
 		return
 	}
 	x.lookUpAt = x.now + pingEvery
 	x.greetFormer()
-	if hosts := x.worthCalling(); len(hosts) > 0 {
+	hosts := x.worthCalling()
+	for range min(len(hosts), x.lookUpsAtOnce()) {
 		x.sendHello(x.dial(link{purpose: toLookUp, host: hosts[x.lookUps%len(hosts)]}, nil))
 		x.lookUps++
 	}
+}
+
+// lookUpsAtOnce is higher for a waiting relay. It may be the only one, and a machine that it has not found yet would leave
+// at SIGTERM without passing on its files.
+func (x *exchange) lookUpsAtOnce() int {
+	if x.own.Phase == Meeting && x.hasBroker() {
+		return 16
+	}
+	return 1
 }
 
 // worthCalling returns the addresses that this launcher should greet, besides the relays' addresses.
