@@ -25,7 +25,7 @@ func (v View) GoesOn() bool {
 		!v.Any(func(s State) bool { return s.Ends() || s.LacksParts })
 }
 
-// Fetch is one transfer of a job's files. With neither Backup nor Part, it is that of the record and the decisions.
+// Fetch is one transfer of a job's files. With neither Backup nor Part, it transfers the record and the decisions.
 type Fetch struct {
 	Job    SeenJob
 	From   string // a host
