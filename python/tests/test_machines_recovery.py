@@ -282,11 +282,14 @@ class GoingBack(Machines):
         self.ends(launchers, 0)
 
     def test_a_halted_run_goes_back_once(self):
-        self.prepare(1, gate=40)
+        self.prepare(1)
         script = self.dir / "fit.py"
         healthy = script.read_text()
         script.write_text(healthy.replace('{"w": work.params["w"] -', '{"w": (np.nan if work.step == 25 else work.step > 12) -'))
         halted = self.unlisted()
+        self.reach(13, checkpoint=10)
+        self.reach(23, checkpoint=20)  # A halt drops a checkpoint that is still being written.
+        self.gate(40)
         self.ends([halted], 1)
         command = re.search(r"halted: .* first run: \S+ (resume \S+ --from) start, 10 or 20\n\Z", halted.output)
         self.assertTrue(command, halted.output)
