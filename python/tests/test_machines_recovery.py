@@ -167,12 +167,10 @@ class Recovery(Machines):
         self.preempt([b, c])
         for launcher in a, d:
             self.says(launcher, "(?s)waits for the others.*waiting for")
-        self.assertNotIn("keep the folder", self.outputs())
         self.preempt([d])
-        self.says(d, "warning: keep the folder runs/fit of this machine: no server runs")
+        self.assertNotIn("keep the folder", self.outputs())  # The first machine has all files, so the other disks may go.
         self.forget_steps()
-        for i in 1, 2, 3:
-            self.launch(i, FLAG)
+        self.replace_with_empty_disks([1, 2, 3])
         self.resumes_at(13)
 
     @unittest.skipUnless(os.geteuid() == 0, "NOT RUN: mounting needs root")
