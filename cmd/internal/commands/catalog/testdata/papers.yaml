@@ -452,7 +452,7 @@
     DiscoPOP's search: status 0, because its proposals are scripted
     Value augmented sampling with several rewards: marked at 0 3 >= 1.5
     Reward-model ensembles: reward >= 0.5
-    AceCoder: AceCoder, at…best of 8 >= 0.4
+    AceCoder: AceCoder, at…best of 8 >= 0.4 # The mean of three seeds, because single ones range from 0.38 to 0.81.
     AceCoder's reinforcement learning: GRPO on all_pass…correct programs >= 0.7
   others:
     - {name: CGPO with several tasks, source: "Xu et al., 2024", command: python3 examples/papers/pytorch/claims.py cgpo --seeds 1, takes: your language model,
@@ -486,7 +486,7 @@
     - {name: CHARM, source: "Zhu et al., 2025", simplified: two rated writers; no command prints the Mismatch Degree,
        command: tributary up --set world=letters --set objective=dpo --set world.hyper.reward_model=charm --set world.hyper.length_bias=0.6}
     - {name: AceCoder, source: "Zeng et al., 2025", simplified: "the requests to the models are ours, and it is measured only on a toy language",
-       command: python3 examples/papers/pytorch/claims.py acecoder --seeds 1, takes: "PyTorch, built-in problem"}
+       command: python3 examples/papers/pytorch/claims.py acecoder, takes: "PyTorch, built-in problem"}
     - {name: AceCoder's reinforcement learning, source: "Zeng et al., 2025", command: python3 examples/papers/pytorch/claims.py acecoder_grpo --seeds 1,
        takes: your language model, simplified: "it uses GRPO, where the authors use REINFORCE++"}
     - {name: Rewards-in-Context, source: "Yang et al., ICML 2024", simplified: three grades for each of two rewards,
