@@ -13,6 +13,7 @@ import torch
 
 import tributary
 from cluster import until
+from tributary._evaluation.caller import Caller
 from tributary._evaluation.sharing import Sharing
 
 RANKS, STEPS, BATCH, BATCHES = 4, 4, 4, 13
@@ -37,9 +38,13 @@ def meet(name, count):
     until(lambda: len(set(lines(f"met-{name}"))) >= count)
 
 
+@contextlib.contextmanager
 def comparing_first():
-    """Within the block, a caller plans no batch before it has compared its batch 0 with that of another one."""
-    advance = Sharing._advance
+    """Within the block, a caller plans no batch before it has compared its batch 0 with that of another one.
+
+    It steals from another caller only when it has heard which batch that one has begun. Otherwise it might compute all.
+    """
+    advance, steal = Sharing._advance, Caller._steal
 
     def compare_and_advance(sharing):
         while all(peer.agrees is None for peer in sharing.caller._peers.values()):
@@ -47,7 +52,11 @@ def comparing_first():
             sharing._listen(wait=True)
         return advance(sharing)
 
-    return mock.patch.object(Sharing, "_advance", compare_and_advance)
+    def steal_from_busy(caller, free, live, *args):
+        return steal(caller, free, {name: note for name, note in live.items() if max(note.computed, note.computing) > 1}, *args)
+
+    with mock.patch.object(Sharing, "_advance", compare_and_advance), mock.patch.object(Caller, "_steal", steal_from_busy):
+        yield
 
 
 def examples(seed):
