@@ -45,9 +45,10 @@ class Handover(Machines):
         self.wait_for_status(1, f"all replicas on {servers}", has_settled)
 
     def lose_and_return(self, *flags):
+        self.gate(3)  # The launchers say what a loss costs only if they see the job before its first checkpoint.
         launchers = self.launch_all(*flags)
-        self.reach(13)
         self.says(launchers[1], "has two replicas of each shard")
+        self.reach(13)
         self.forget_steps()
         launchers[0].lose_power()
         self.train_until_replicas_on({"ps-2", "ps-3"})
