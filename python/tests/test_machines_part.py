@@ -86,9 +86,9 @@ class Part(Machines):
             self.program = [*side, *program]
             return self.launch_part(2, entries)
 
-        def reaches(side: list[str], home: os.PathLike[str], step: int) -> bool:
+        def reaches(side: list[str], home: os.PathLike[str], step: int, field: str = "step") -> bool:
             said = subprocess.run([*side, *program, "status", "fit", "--json"], cwd=home, env=self.env, capture_output=True)
-            return json.loads(said.stdout or "{}").get("step") == step
+            return json.loads(said.stdout or "{}").get(field) == step
 
         self.connect((near, (1, 100)), (far, (2, 3)))
         (a,), old, old_home = launch(near, 0), launch(far, 1, 2), self.home(1)
@@ -101,6 +101,7 @@ class Part(Machines):
         self.gate(23)
         for side, home in (near, self.home(0)), (far, old_home):
             self.wait_for("step 23 in both stores", lambda: reaches(side, home, 23), every=0.5)
+        self.wait_for("the checkpoint", lambda: reaches(near, self.home(0), 20, "checkpoint"), every=0.5)
         self.forget_steps()
         self.ip(far, "link set wire up")
         self.says(a, r"(?s)joins that side; its own checkpoints are now in .*is ready")
