@@ -81,12 +81,13 @@ class Runner(contextlib.ExitStack):
     def ddp(self, folder, options):
         """Runs two processes of plain DDP."""
         _prepare(folder, options, None)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = str(free.getsockname()[1])
-        env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port, "WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2", "GROUP_RANK": "0",
-               "TORCHELASTIC_RUN_ID": "1"}
-        processes = [self._start(folder, [self._python, SCRIPT], **env, RANK=rank, LOCAL_RANK=rank) for rank in "01"]
-        return _collect(folder, options, None, self._wait(processes))
+        with socket.socket() as reserved:  # Rank 0 can listen on its port, but the system gives that to no other test.
+            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            reserved.bind(("127.0.0.1", 0))
+            env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(reserved.getsockname()[1]), "WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2",
+                   "GROUP_RANK": "0", "TORCHELASTIC_RUN_ID": "1"}
+            processes = [self._start(folder, [self._python, SCRIPT], **env, RANK=rank, LOCAL_RANK=rank) for rank in "01"]
+            return _collect(folder, options, None, self._wait(processes))
 
     def job(self, folder, options, failure=None):
         """Runs two processes under `tributary run`."""
