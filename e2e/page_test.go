@@ -171,6 +171,7 @@ func TestBrowserBackups(t *testing.T) {
 	restart("ps-2")
 	r.protected()
 	b.eval("location.hash = '#/cluster'")
+	b.reads(sentence, `^All \d+ processes answer`, patience) // The job's page also lists the backups.
 	b.reads(page, `(?s)(1 shard, 1 backup.*){3}`, patience)
 	b.shot("cluster-backups")
 }
