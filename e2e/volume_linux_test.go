@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refuseCalls makes system calls fail in the processes that the test's goroutine starts from now on.
+// refuseCalls makes system calls fail in the processes that the test's goroutine starts from now on. The test must
+// not be parallel: the end of its thread kills all children of that thread, also those of other tests (see [ownGroup]).
 func refuseCalls(t *testing.T, calls ...uint32) {
 	runtime.LockOSThread() // The filter belongs to this thread, which ends with the test.
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}}
@@ -31,7 +32,6 @@ func refuseCalls(t *testing.T, calls ...uint32) {
 
 // An SMB share of another user has neither chmod nor hard links. Files then stay private.
 func TestVolumeWithoutChmod(t *testing.T) {
-	t.Parallel()
 	closed(t, build()) // The compiler must not inherit the filter.
 	refuseCalls(t, unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2, unix.SYS_LINKAT)
 	dir := t.TempDir()
