@@ -129,7 +129,7 @@ func TestClusterWithKeys(t *testing.T) {
 	running.Go(func() { member.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	operator.Join = []string{gossipAt.String()}
-	for conn, err := net.Dial("tcp", gossipAt.String()); err != nil || conn.Close() != nil; conn, err = net.Dial("tcp", gossipAt.String()) {
+	for nodes, _ := member.Nodes(t.Context()); len(nodes) == 0; nodes, _ = member.Nodes(t.Context()) { // Its port opens earlier.
 		admin.Sleep(t.Context(), 10*time.Millisecond)
 	}
 	expect(t, examine(t, Cmd{Broker: operator}, 0), "ok gossip .*members: 1", "warning gossip ps-1: .*--gossip")
