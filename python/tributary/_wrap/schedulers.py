@@ -16,6 +16,7 @@ from typing import Any, Callable, Iterator, NamedTuple, Optional, Sequence
 from torch.optim import lr_scheduler
 
 from .._base.arguments import plain
+from .._base.heap import instances_of
 from .._loop.rates import EpochClock
 from .overrides import momentum_key, read, write
 
@@ -36,8 +37,7 @@ def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> li
     ours = {id(g) for g in groups}
 
     def search() -> list[Any]:
-        every = [s for s in gc.get_objects() if issubclass(type(s), base)]
-        return [s for s in every if any(id(g) in ours for g in _groups_of(s))]
+        return [s for s in instances_of(base) if any(id(g) in ours for g in _groups_of(s))]
 
     found = search()
     if set(map(id, found)) - set(map(id, _parts(in_use))):

@@ -5,13 +5,13 @@ write to a parameter, and a change of a frozen parameter or of a copy of the mod
 Tensors that are sparse or of a subclass are not watched. The job follows a reassigned buffer by its name.
 """
 
-import gc
 import weakref
 from typing import Optional
 
 import torch
 
 from ..._base.guard import guarded
+from ..._base.heap import instances_of
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from ...errors import TributaryError
@@ -226,7 +226,7 @@ class Changes(UnguardedCheck):
         kinds: list[type] = [cls]
         if self._site.sharded:  # fully_shard makes a new subclass for each module.
             kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__]
-        twins = [m for m in gc.get_referrers(*kinds) if type(m) in kinds and id(m) not in known]
+        twins = [m for m in instances_of(torch.nn.Module) if type(m) in kinds and id(m) not in known]
         parameters = [list(m.parameters()) for m in twins if "_modules" in vars(m)]
         watched = [own[i] for own in parameters if [p.shape for p in own] == shapes for i in ends]
         # The gathered parameters of a sharded module come and go, so they cannot be watched.

@@ -1,11 +1,11 @@
 """Notices that torch.compile keeps gradients from leaving during the backward pass."""
 
-import gc
-from typing import Any, Iterator, Sequence
+from typing import Iterator, Sequence
 
 import torch
 
 from ..._base.guard import guarded
+from ..._base.heap import instances_of
 from ..._loop.member import Member
 
 
@@ -29,9 +29,9 @@ def _leaves_of_compiled_graphs() -> Iterator[set[int]]:
 
     A script may compile a module or a function, before or after `wrap`, and the model does not refer to the result.
     """
-    kinds = torch.autograd.function.BackwardCFunction.__subclasses__()
-    compiled = [kind for kind in kinds if kind.__name__ == "CompiledFunctionBackward"]
-    nodes: list[Any] = [x for x in gc.get_referrers(*compiled) if type(x) in compiled] if compiled else []
+    base = torch.autograd.function.BackwardCFunction
+    compiled = [kind for kind in base.__subclasses__() if kind.__name__ == "CompiledFunctionBackward"]
+    nodes = [x for x in instances_of(base) if type(x) in compiled] if compiled else []
     for node in nodes:
         try:
             yield {id(getattr(successor, "variable", None)) for successor, _ in node.next_functions}

@@ -1,0 +1,90 @@
+"""The search for schedulers and copies of the model among the objects of the process."""
+
+import abc
+import sys
+import threading
+import unittest
+
+import torch
+
+from cluster import HANG_SECONDS
+from test_epochs import Jobs, network, numbered
+from tributary._base.heap import instances_of
+from tributary._checks.training.changes import COPIES_FROM
+
+
+class Search(unittest.TestCase):
+    def test_finds_subclasses_and_asks_no_object(self):
+        class Base(abc.ABC):
+            pass
+
+        class Derived(Base):
+            pass
+
+        @Base.register
+        class Proxy:
+            def __getattribute__(self, name):
+                raise AssertionError(name)
+
+        objects = Base(), Derived(), Proxy()
+        self.assertEqual(set(map(id, instances_of(Base))), set(map(id, objects[:2])))
+
+    def test_another_thread_finishes_its_tuple(self):
+        """The other thread completes one tuple, and begins the next, whenever the search calls or returns."""
+        paused, resumed, errors, done = threading.Semaphore(0), threading.Semaphore(0), [], []
+
+        def items():
+            yield []
+            paused.release()
+            resumed.acquire()
+
+        def build():
+            while not done:
+                try:
+                    tuple(items())
+                except SystemError as e:
+                    errors.append(e)
+
+        def switch(*_):
+            resumed.release()
+            paused.acquire(timeout=HANG_SECONDS)
+
+        thread = threading.Thread(target=build)
+        thread.start()
+        paused.acquire()
+        sys.setprofile(switch)
+        try:
+            found = instances_of(Search)
+        finally:
+            sys.setprofile(None)
+            done.append(True)
+            resumed.release()
+            thread.join()
+        self.assertEqual(errors, [])
+        self.assertIn(self, found)
+
+
+class Training(Jobs):
+    def test_no_search_holds_a_tuple_when_threads_can_switch(self):
+        model, holders = network(), set()
+        probe = type(model), []
+        usual = sys.getrefcount(probe)
+
+        def watch(frame, *_):
+            if sys.getrefcount(probe) > usual:
+                holders.add(frame.f_code.co_filename)
+
+        opt = self.wrap(model, steps=2 * COPIES_FROM)
+        scheduler = torch.optim.lr_scheduler.ExponentialLR(opt, 0.5)
+        sys.setprofile(watch)
+        try:
+            for x, _ in opt.loader(numbered(16), 4, seed=0):
+                self.turn(opt, model, x)
+                scheduler.step()
+        finally:
+            sys.setprofile(None)
+        self.assertEqual(holders, set())
+
+
+if __name__ == "__main__":
+    unittest.main()
