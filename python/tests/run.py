@@ -5,12 +5,15 @@
 Importing torch takes seconds, so this process imports it once and forks a process for each name. No module sees what
 another has changed. Tests marked with `cluster.long` run only with TRIBUTARY_LONG=1, and TRIBUTARY_SOAK=1 adds many
 draws. A class whose tests mostly wait and share nothing sets `side_by_side = True`; each of them then gets a process.
+A test that exceeds --timeout ends its process, which prints the stacks of its threads.
 """
 
 import argparse
 import atexit
 import compileall
 import contextlib
+import faulthandler
+import functools
 import gc
 import importlib
 import json
@@ -18,6 +21,7 @@ import os
 import pathlib
 import re
 import resource
+import signal
 import sys
 import tempfile
 import traceback
@@ -61,14 +65,23 @@ def cpu_seconds():
     return sum(sum(resource.getrusage(who)[:2]) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
 
 
-class TimedResult(unittest.TextTestResult):
-    """A result that also records the CPU time of each test."""
+def end_after(seconds):
+    """Makes this process print its stacks and end after some seconds, even if it hangs in native code."""
+    faulthandler.unregister(signal.SIGALRM)  # An earlier test may have replaced the handler.
+    faulthandler.register(signal.SIGALRM, 2, chain=True)
+    signal.alarm(seconds)
 
-    def __init__(self, *args, **options):
+
+class TimedResult(unittest.TextTestResult):
+    """A result that also limits the time of each test, and records its CPU time."""
+
+    def __init__(self, *args, timeout, **options):
         super().__init__(*args, **options)
         self.costs = {}
+        self.timeout = timeout
 
     def startTest(self, test):
+        end_after(self.timeout)
         self.costs[test.id()] = -cpu_seconds()
         super().startTest(test)
 
@@ -112,8 +125,10 @@ def select_tests(name, options):
 
 def run_tests(name, options, report):
     """Runs the tests of one name in this process, writes the report, and returns the exit status."""
+    end_after(options.timeout)
     suite, deferred = select_tests(name, options)
-    result = unittest.TextTestRunner(verbosity=2, resultclass=TimedResult, warnings="default").run(suite)
+    timed = functools.partial(TimedResult, timeout=options.timeout)
+    result = unittest.TextTestRunner(verbosity=2, resultclass=timed, warnings="default").run(suite)
     skipped = [reason for _, reason in result.skipped]
     report.write_text(json.dumps({"costs": result.costs, "skipped": skipped, "deferred": deferred}))
     return 0 if result.wasSuccessful() else 1
@@ -150,12 +165,22 @@ def run_all(names, options, folder):
         if pid not in running:
             continue
         name = running.pop(pid)
+        if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
+            with open(folder / f"{name}.log", "a") as log:
+                print(f"FAIL: {name} (a test took over {options.timeout} s; its stacks are above)", file=log)
         file = folder / f"{name}.json"
         passed = status == 0 and file.exists()  # A test may have ended the process before the others ran.
         report = json.loads(file.read_text()) if file.exists() else {"costs": {}, "skipped": [], "deferred": []}
         for i, test in enumerate(report["deferred"]):
             waiting.insert(3 * i, test)  # The modules in between use the processors while these tests wait.
         yield name, passed, report, usage.ru_utime + usage.ru_stime
+
+
+def default_timeout():
+    """Returns the seconds that one test of the chosen tier may take, or 0 for no limit."""
+    if os.environ.get("TRIBUTARY_SOAK") == "1":
+        return 0
+    return 3 * 3600 if os.environ.get("TRIBUTARY_LONG") == "1" else 900
 
 
 def parse_arguments():
@@ -166,6 +191,7 @@ def parse_arguments():
     parser.add_argument("-v", dest="verbose", action="store_true", help="also print the output of tests that pass")
     parser.add_argument("--only-long", action="store_true", help="leave out tests that are the same in the short tier")
     parser.add_argument("--costs", type=int, default=10, help="how many of the most expensive tests to list")
+    parser.add_argument("--timeout", type=int, default=default_timeout(), help="seconds for one test; 0 means no limit")
     return parser.parse_args()
 
 

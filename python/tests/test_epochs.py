@@ -4,6 +4,7 @@ import contextlib
 import logging
 import multiprocessing
 import os
+import queue
 import tempfile
 import threading
 import types
@@ -14,7 +15,7 @@ import torch
 from torch.optim import lr_scheduler
 
 import tributary
-from cluster import Cluster
+from cluster import HANG_SECONDS, Cluster
 from tributary._loop.due import Due
 from tributary._loop.epoch_ends import EpochEnds
 
@@ -34,11 +35,26 @@ def network():
 
 
 def side_by_side(run, *args):
-    """Calls run(model, *args) in two threads. Both models are made first, because threads share torch's generator."""
-    model, other = network(), threading.Thread(target=run, args=(network(), *args))
-    other.start()
-    run(model, *args)
-    other.join()
+    """Calls run(model, *args) in two threads. Both models are made first, because threads share torch's generator.
+
+    The first error is raised at once, since the other thread may wait for the failed one's ranks.
+    """
+    errors = queue.Queue()
+
+    def call(model):
+        try:
+            run(model, *args)
+        except BaseException as e:
+            errors.put(e)
+        else:
+            errors.put(None)
+
+    threads = [threading.Thread(target=call, args=(network(),), daemon=True) for _ in range(2)]
+    for thread in threads:
+        thread.start()
+    for _ in threads:
+        if (error := errors.get(timeout=HANG_SECONDS)) is not None:
+            raise error
 
 
 def loss_of(model, x):

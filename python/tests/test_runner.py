@@ -40,6 +40,13 @@ class Marked(unittest.TestCase):
     def test_long(self):
         pass
 """
+HANGING = """
+import threading, unittest
+
+class Hanging(unittest.TestCase):
+    def test_hangs(self):
+        threading.Event().wait()
+"""
 
 
 class Runner(unittest.TestCase):
@@ -51,6 +58,15 @@ class Runner(unittest.TestCase):
         self.assertEqual(run.stderr, "FAIL: absent\n", run.stdout)
         self.assertIn("ok   small: 1 tests", run.stdout)
         self.assertIn("small.Marked.test_long", run.stdout)
+
+    def test_hanging_test_fails_with_its_stack(self):
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            pathlib.Path(folder, "hanging.py").write_text(HANGING)
+            command = [sys.executable, pathlib.Path(__file__).resolve().with_name("run.py"), "--timeout", "2", "hanging"]
+            run = subprocess.run(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder}, text=True, capture_output=True, timeout=240)
+        self.assertEqual((run.returncode, run.stderr), (1, "FAIL: hanging\n"), run.stdout)
+        self.assertIn('hanging.py", line', run.stdout)
+        self.assertIn("FAIL: hanging (a test took over 2 s", run.stdout)
 
     def test_side_by_side(self):
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
