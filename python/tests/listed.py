@@ -147,8 +147,9 @@ class Machines(Launch):
 
     def free_ports(self):
         """The first of four free ports of 127.0.0.1, below those that the system assigns."""
-        for port in random.SystemRandom().sample(range(20000, 24000, 4), 1000):  # Other tests search too.
+        for port in random.SystemRandom().sample(range(20000, 24000, 5), 800):
             with contextlib.suppress(OSError):
+                self.addCleanup(socket.create_server(("127.0.0.1", port + 4)).close)  # It keeps other tests away.
                 for offset in range(4):
                     socket.create_server(("127.0.0.1", port + offset)).close()
                 return port
