@@ -1,9 +1,10 @@
 """A scheduler of torch as the schedule of a job."""
 
-import warnings
 from typing import Any, Callable, Sequence
 
 import torch
+
+from ._base.threads import without_warnings
 
 MOST = 1 << 16  # points that a job's record has room for
 CLOSE = 2.0 ** -24  # relative; rates act on numbers of float32
@@ -19,8 +20,7 @@ def rates_of(make: Callable[[torch.optim.Optimizer], Any], groups: Sequence[dict
     if not hasattr(scheduler, "step"):
         raise ValueError(f"schedule= returned {scheduler!r}: want a function that makes a scheduler, such as schedule=lambda optimizer: StepLR(optimizer, 100)")
     momentum, out = [g["momentum"] for g in inner.param_groups], []
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # some schedulers warn of how they are called
+    with without_warnings():  # some schedulers warn of how they are called
         for update in range(updates):
             if update:
                 inner.step()

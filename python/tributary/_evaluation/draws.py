@@ -81,7 +81,7 @@ def _held_by(x: Any) -> Iterator[Any]:
     kind = type(x)
     if issubclass(kind, (list, tuple, dict)):
         if len(x) <= LONGEST:
-            yield from dict.values(x) if isinstance(x, dict) else x
+            yield from list(dict.values(x) if isinstance(x, dict) else x)  # Other threads may change it.
     elif kind is functools.partial:
         yield from (x.func, x.args, x.keywords)
     elif kind is types.MethodType:

@@ -226,7 +226,7 @@ class _Search:
         if self._in_data:
             self._room -= 1 + len(x)
         if len(x) <= LONGEST:
-            items = x.items() if isinstance(x, dict) else enumerate(x)
+            items = list(x.items() if isinstance(x, dict) else enumerate(x))  # Other threads may change it.
             queue = self._data if len(x) > DATA_ITEMS and CODE in path else self._attributes
             queue += [((*path, key), item) for key, item in items if key not in _UNWATCHED and type(item) not in _PLAIN]
 

@@ -90,13 +90,13 @@ class Reach:
         yield "__class__", type(x)
         for kind in type(x).__mro__:
             if "__slots__" in vars(kind) and self.is_users(kind.__module__):
-                slots = (name for name, slot in vars(kind).items() if type(slot) is types.MemberDescriptorType)
+                slots = (name for name, slot in vars(kind).copy().items() if type(slot) is types.MemberDescriptorType)
                 yield from ((f"{kind.__name__}.{name}", Variable(x, name)) for name in slots)
 
     def _of_class(self, kind: type) -> Iterator[tuple[str, Any]]:
         yield "__bases__", kind.__bases__
         is_model = issubclass(kind, torch.nn.Module)  # A model may count the calls of its process in its class.
-        for name, x in vars(kind).items():
+        for name, x in vars(kind).copy().items():
             if issubclass(type(x), _METHODS):
                 yield name, x
             elif not name.startswith("__"):

@@ -8,6 +8,7 @@ from typing import Any, Optional
 
 from .._base import run_folder
 from .._base.arguments import job_name
+from .._base.threads import listed
 from ..worker import Worker, flags
 
 log = logging.getLogger("tributary")
@@ -23,7 +24,7 @@ def register(member: Any, job: str) -> None:
 
 def members() -> list[Any]:
     """Returns the objects that `register` has noted."""
-    return list(_members)
+    return listed(_members)
 
 
 def say_resumed(job: str, step: int, steps: int, keeps_state: bool = False) -> None:
@@ -73,8 +74,8 @@ def delete(
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
     """
     job = job_name(job)
-    for member, of in reversed(list(_members.items())):  # a learner closes before its session
-        if of == (job, threading.get_ident()):
+    for member in reversed(listed(_members)):  # a learner closes before its session
+        if _members[member] == (job, threading.get_ident()):
             member.close()
     worker = Worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
     try:

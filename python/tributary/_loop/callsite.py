@@ -12,6 +12,8 @@ from typing import Optional
 
 import torch
 
+from .._base.threads import current_frames
+
 HARMLESS_METHODS = ("item", "detach")
 # A loop that names these errors may catch one in the middle of a backward pass, and compute the gradient again.
 RETRIES = {"RuntimeError", "OutOfMemoryError", "MemoryError", "Exception", "BaseException"}
@@ -24,7 +26,7 @@ CALLS = ("CALL", "CALL_KW", "CALL_METHOD", "CALL_FUNCTION", "CALL_FUNCTION_KW")
 def step_follows(optimizer: torch.optim.Optimizer, thread: int) -> bool:
     """Reports whether the statement after the thread's running backward() is `step()` or `step(loss=…)`."""
     frame: Optional[types.FrameType] = (
-        sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
+        sys._getframe() if threading.get_ident() == thread else current_frames().get(thread)
     )
     while frame is not None and frame.f_code is not getattr(torch.Tensor.backward, "__code__", None):
         frame = frame.f_back

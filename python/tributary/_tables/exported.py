@@ -10,6 +10,7 @@ from typing import Mapping, Optional, Union
 import numpy as np
 import torch
 
+from .._base.threads import listed
 from ..errors import Invalid, TributaryError
 
 Path = Union[str, os.PathLike]
@@ -159,7 +160,7 @@ class StoredRows:
             self.state = {slot: t[order] for slot, t in self.state.items()}
             for twice in self.ids[1:][self.ids[1:] == self.ids[:-1]][:1].tolist():
                 raise Invalid(f"table {name!r} has several rows for the id {twice}: want one row for each id")
-        self.file = next((file for file in _MappedFile.live if self.rows.data_ptr() in file.addresses), None)
+        self.file = next((f for f in listed(_MappedFile.live) if self.rows.data_ptr() in f.addresses), None)
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns the rows of the ids, with zeros for an id that has none."""

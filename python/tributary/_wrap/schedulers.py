@@ -10,13 +10,13 @@ import gc
 import inspect
 import itertools
 import math
-import warnings
 from typing import Any, Callable, Iterator, NamedTuple, Optional, Sequence
 
 from torch.optim import lr_scheduler
 
 from .._base.arguments import plain
 from .._base.heap import instances_of
+from .._base.threads import without_warnings
 from .._loop.rates import EpochClock
 from .overrides import momentum_key, read, write
 
@@ -108,7 +108,7 @@ class SchedulerReplay:
         if step < self._step:
             self._restore(next((saved for saved in (self._recent, self._first) if saved.step <= step), self._origin))
         if step > self._step:
-            with _without_warnings():
+            with without_warnings():  # Schedulers warn that their optimizer has not stepped.
                 for passed in range(self._step, step):
                     for group, lr in zip(self._groups(), self.known.get(passed, ())):
                         write(group, "lr", lr)
@@ -260,18 +260,10 @@ class Schedulers(SchedulerReplay):
 
 def advance(schedulers: Sequence[Any], steps: int) -> None:
     """Steps schedulers without their optimizer."""
-    with _without_warnings():
+    with without_warnings():
         for _ in range(steps):
             for s in schedulers:
                 s.step()
-
-
-@contextlib.contextmanager
-def _without_warnings() -> Iterator[None]:
-    """Keeps schedulers from warning that their optimizer has not stepped."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        yield
 
 
 def _class_name(scheduler: object) -> str:

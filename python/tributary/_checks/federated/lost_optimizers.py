@@ -93,7 +93,8 @@ class OptimizerWatch:
 
         @guarded
         def after(optimizer: Any) -> None:
-            uses[id(optimizer)].depth -= 1
+            if id(optimizer) in uses:  # Another thread may have begun its step before the block.
+                uses[id(optimizer)].depth -= 1
 
         with _around_steps(torch, before, after):
             yield uses

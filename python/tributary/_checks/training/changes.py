@@ -12,6 +12,7 @@ import torch
 
 from ..._base.guard import guarded
 from ..._base.heap import instances_of
+from ..._base.threads import listed
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from ...errors import TributaryError
@@ -205,7 +206,7 @@ class Changes(UnguardedCheck):
             p = ref()
             if p is not None and p.grad is None and differs(sample(p), before, exact=True):
                 self._copies = [copy for copy in self._copies if copy[0] is not ref]
-                is_followed = any(p is q for model in followed for q in model.parameters())
+                is_followed = any(p is q for model in listed(followed) for q in model.parameters())
                 is_stored = any(p is t for t in self._tensors.buffers)
                 if not is_followed and not is_stored:
                     self._member.warn(
@@ -235,4 +236,4 @@ class Changes(UnguardedCheck):
 
 def _trained_in_jobs() -> set[int]:
     """Returns the ids of the parameters that any job of this process trains."""
-    return {id(p) for tensors in _in_jobs for p in tensors.parameters}
+    return {id(p) for tensors in listed(_in_jobs) for p in tensors.parameters}

@@ -14,6 +14,7 @@ import weakref
 from typing import Callable, NamedTuple, Optional
 
 from ..._base import launchers
+from ..._base.threads import listed
 from ..._base.watchdog import say_waiting
 from ..._loop.member import Member
 from ..._loop.rates import Rates
@@ -119,7 +120,7 @@ class Takeover:
             return "too few steps are left: drill an earlier step"
         if not self._ranks_move:
             return "the job waits for a lost process"
-        if any(other is not self and not other._due.ended and not other._member.closed for other in _all):
+        if any(other is not self and not other._due.ended and not other._member.closed for other in listed(_all)):
             return "two jobs share the loop"
         if [self._wait_for(i) for i in range(processes)].count(self._member.job) < 2:
             return "no other process trains the job"

@@ -5,8 +5,9 @@ It reads the source, because such lines often lie under `if distributed:` and ne
 
 import ast
 import re
-import warnings
 from typing import Iterable, Optional
+
+from ..._base.threads import without_warnings
 
 Place = tuple[str, int]  # a file and a line
 
@@ -75,8 +76,7 @@ class WorldLines:
 
 def _nodes(text: str) -> list[ast.AST]:
     try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # Python has reported invalid escapes when it compiled the file.
+        with without_warnings():  # Python has reported invalid escapes when it compiled the file.
             return [node for node in ast.walk(ast.parse(text)) if type(node) in _KINDS]
     except (SyntaxError, ValueError, RecursionError):
         return []

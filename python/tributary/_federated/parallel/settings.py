@@ -4,10 +4,11 @@ import contextlib
 import dataclasses
 import functools
 import sys
-import warnings
 from typing import Any, Optional
 
 import numpy as np
+
+from ..._base.threads import without_warnings
 
 # The functions of torch that read a setting, and those that write it.
 FUNCTIONS = {
@@ -83,7 +84,6 @@ def _find(path: str) -> Any:
 
 def _read(path: str) -> Any:
     """Returns a setting, or None if this torch lacks it, or refuses to show it beside a newer one."""
-    with contextlib.suppress(AttributeError, AssertionError, RuntimeError), warnings.catch_warnings():
-        warnings.simplefilter("ignore")
+    with contextlib.suppress(AttributeError, AssertionError, RuntimeError), without_warnings():
         return _find(path)() if path in FUNCTIONS else _find(path)
     return None
