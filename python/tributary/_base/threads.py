@@ -28,6 +28,11 @@ def without_warnings() -> Iterator[None]:
 
     `warnings.catch_warnings` restores all filters, so two threads that overlap in it can leave them off for good.
     """
+    if getattr(sys.flags, "context_aware_warnings", False):  # Each thread then has filters of its own.
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            yield
+        return
     filters: Any = warnings.filters
     filters.insert(0, _IGNORE_ALL)
     try:
