@@ -67,11 +67,11 @@ class Search(unittest.TestCase):
 class Training(Jobs):
     def test_no_search_holds_a_tuple_when_threads_can_switch(self):
         model, holders = network(), set()
-        probe = type(model), []
-        usual = sys.getrefcount(probe)
+        probe = [(type(model), [])]  # Before Python 3.11, a hook adds references to the values of local variables.
+        usual = sys.getrefcount(probe[0])
 
         def watch(frame, *_):
-            if sys.getrefcount(probe) > usual:
+            if sys.getrefcount(probe[0]) > usual:
                 holders.add(frame.f_code.co_filename)
 
         opt = self.wrap(model, steps=2 * COPIES_FROM)
