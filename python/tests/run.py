@@ -142,6 +142,7 @@ def start(name, options, folder):
     status = 1
     try:
         atexit._clear()
+        os.environ["TEST_PROCESS"] = str(os.getpid())
         with open(folder / f"{name}.log", "a") as log:
             os.dup2(log.fileno(), 1)
             os.dup2(log.fileno(), 2)
@@ -152,6 +153,14 @@ def start(name, options, folder):
     finally:
         sys.stdout.flush()
         os._exit(status)
+
+
+def kill_children_of(pid):
+    """Kills the programs that a test's process has left behind. It finds them only on Linux."""
+    for file in pathlib.Path("/proc").glob("[0-9]*/environ"):
+        with contextlib.suppress(OSError):
+            if f"TEST_PROCESS={pid}".encode() in file.read_bytes().split(b"\0"):
+                os.kill(int(file.parent.name), signal.SIGKILL)
 
 
 def run_all(names, options, folder):
@@ -166,6 +175,7 @@ def run_all(names, options, folder):
             continue
         name = running.pop(pid)
         if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
+            kill_children_of(pid)
             with open(folder / f"{name}.log", "a") as log:
                 print(f"FAIL: {name} (a test took over {options.timeout} s; its stacks are above)", file=log)
         file = folder / f"{name}.json"
@@ -180,7 +190,7 @@ def default_timeout():
     """Returns the seconds that one test of the chosen tier may take, or 0 for no limit."""
     if os.environ.get("TRIBUTARY_SOAK") == "1":
         return 0
-    return 3 * 3600 if os.environ.get("TRIBUTARY_LONG") == "1" else 900
+    return 1800 if os.environ.get("TRIBUTARY_LONG") == "1" else 900
 
 
 def parse_arguments():

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import select
 import subprocess
 import sys
 import tempfile
@@ -41,11 +42,11 @@ class Marked(unittest.TestCase):
         pass
 """
 HANGING = """
-import threading, unittest
+import os, subprocess, unittest
 
 class Hanging(unittest.TestCase):
     def test_hangs(self):
-        threading.Event().wait()
+        subprocess.run(["sleep", "300"], pass_fds=[int(os.environ["LIFELINE"])])
 """
 
 
@@ -61,12 +62,18 @@ class Runner(unittest.TestCase):
 
     def test_hanging_test_fails_with_its_stack(self):
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-            pathlib.Path(folder, "hanging.py").write_text(HANGING)
-            command = [sys.executable, pathlib.Path(__file__).resolve().with_name("run.py"), "--timeout", "2", "hanging"]
-            run = subprocess.run(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder}, text=True, capture_output=True, timeout=240)
-        self.assertEqual((run.returncode, run.stderr), (1, "FAIL: hanging\n"), run.stdout)
-        self.assertIn('hanging.py", line', run.stdout)
-        self.assertIn("FAIL: hanging (a test took over 2 s", run.stdout)
+            pathlib.Path(folder, "stuck.py").write_text(HANGING)
+            command = [sys.executable, pathlib.Path(__file__).resolve().with_name("run.py"), "--timeout", "5", "stuck"]
+            ours, theirs = os.pipe()
+            self.addCleanup(os.close, ours)
+            env = {**os.environ, "PYTHONPATH": folder, "LIFELINE": str(theirs)}
+            run = subprocess.run(command, cwd=folder, env=env, pass_fds=[theirs], text=True, capture_output=True, timeout=240)
+            os.close(theirs)
+        self.assertEqual((run.returncode, run.stderr), (1, "FAIL: stuck\n"), run.stdout)
+        self.assertIn("in test_hangs\n", run.stdout)
+        self.assertIn("FAIL: stuck (a test took over 5 s", run.stdout)
+        if sys.platform == "linux":
+            self.assertTrue(select.select([ours], [], [], 60)[0], "the test's child is still running")
 
     def test_side_by_side(self):
         with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
