@@ -30,7 +30,7 @@ var contents = []chapter{
 		{"ddp.md", "Coming from DDP", 1200, "How do I port a script for DDP, torchrun or FSDP2?"},
 		{"frameworks.md", "Frameworks", 2100, "How do I use Hugging Face's `Trainer`, Lightning, Accelerate, JAX or numpy?"},
 		{"restarts.md", "Restarts", 2000, "How does my script survive a restart, keep its own state, and recover from a hang?"},
-		{"evaluation.md", "Evaluation", 700, "How do the processes share validation?"},
+		{"evaluation.md", "Evaluation", 750, "How do the processes share validation?"},
 		{"optimizers.md", "Optimizers", 1200, "Which optimizers and schedules work, and where do they run? Can I use my own?"},
 		{"performance.md", "Performance and memory", 1800, "Why is my run slow? How much memory and disk do I need? How do I use GPUs, bfloat16 and compression?"},
 		{"diloco.md", "DiLoCo", 1000, "How do I train between sites, over a slow network?"},
