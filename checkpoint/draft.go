@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"tributary/internal/atomicfile"
 )
 
 // A draft lets a submitter that can reach a server's folder write an [Arrival] itself, before it knows the digest. It
@@ -83,7 +85,7 @@ const writeBackBytes = 4 << 20
 func (d *Draft) Finish(digest string) (size int64, err error) {
 	whole := d.a
 	whole.Digest = digest
-	return d.size, install(d.f, whole.Name())
+	return d.size, atomicfile.Install(d.f, whole.Name())
 }
 
 // Discard removes the draft, and the job's folder if it is then empty. It does nothing after [Draft.Finish].

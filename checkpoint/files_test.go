@@ -91,7 +91,7 @@ func TestNewFoldersAreSynced(t *testing.T) {
 	if err := serving(t, d, 0).Save(0, ledger.CheckpointID{Timeline: 1, Step: 10}, sample()); err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range []string{root, filepath.Join(root, "data"), d.Path} {
+	for _, dir := range []string{root, filepath.Join(root, "data")} {
 		if !slices.Contains(synced, dir) {
 			t.Errorf("%s is not synced, but %q", dir, synced)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"tributary/internal/atomicfile"
 	"tributary/ledger"
 	"tributary/snapshot"
 )
@@ -28,7 +29,7 @@ func (d Dir) Create(shard int, id ledger.CheckpointID) (*Writer, error) {
 		return nil, err
 	}
 	name := d.file(shard, id)
-	f, err := createTemp(name)
+	f, err := atomicfile.Create(name, fileMode)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +45,7 @@ func (w *Writer) Commit(sections []snapshot.Section) error {
 		return err
 	}
 	w.seal = sealOf(w.pages.f)
-	return install(w.pages.f, w.name)
+	return atomicfile.Install(w.pages.f, w.name)
 }
 
 // Seal returns the checksum of the whole file after [Writer.Commit]. Equal batches give equal seals.
@@ -54,7 +55,7 @@ func (w *Writer) Seal() uint32 { return w.seal }
 func (w *Writer) Discard() {
 	if w != nil {
 		_ = w.pages.close() // the contents no longer matter
-		discard(w.pages.f)
+		atomicfile.Discard(w.pages.f)
 	}
 }
 

@@ -2,13 +2,11 @@
 package curves
 
 import (
-	"errors"
 	"fmt"
 	"image/color"
 	"io"
 	"math"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 
@@ -17,6 +15,8 @@ import (
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 	"gonum.org/v1/plot/vg/vgimg"
+
+	"tributary/internal/atomicfile"
 )
 
 // colors are those of the runs of a picture, in turn.
@@ -219,23 +219,10 @@ func extent(xys plotter.XYs) (lo, hi float64) {
 	return lo, hi
 }
 
-// save writes through a temporary file beside path.
-func save(path string, c io.WriterTo) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), ".curves-*")
-	if err != nil {
+// save replaces the file at path atomically.
+func save(path string, c io.WriterTo) error {
+	if err := atomicfile.Replace(path, 0o644, func(f *os.File) error { _, err := c.WriteTo(f); return err }); err != nil {
 		return fmt.Errorf("curves: %w", err)
 	}
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("curves: %w", errors.Join(err, os.Remove(f.Name())))
-		}
-	}()
-	if _, err = c.WriteTo(f); err != nil {
-		return errors.Join(err, f.Close())
-	}
-	if err = f.Close(); err != nil {
-		return err
-	}
-	_ = os.Chmod(f.Name(), 0o644) // CreateTemp makes the file private, and some shared volumes refuse to change that.
-	return os.Rename(f.Name(), path)
+	return nil
 }

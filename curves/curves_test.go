@@ -64,7 +64,7 @@ func TestCurves(t *testing.T) {
 		if got := inked(img, 0xd6, 0x45, 0x27) > 20; got != c.accInk {
 			t.Errorf("%s: accuracy drawn: %v, want %v", c.name, got, c.accInk)
 		}
-		if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".curves-*")); len(left) > 0 {
+		if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".*")); len(left) > 0 {
 			t.Errorf("%s: left %v", c.name, left)
 		}
 	}
@@ -84,7 +84,7 @@ func TestCurvesErrors(t *testing.T) {
 	if err := Draw(filepath.Join(dir, "b.png"), nil, nil, nil, nil); err == nil {
 		t.Error("a folder in the place of the file: no error")
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, ".curves-*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(dir, ".*")); len(left) > 0 {
 		t.Errorf("left %v", left)
 	}
 }

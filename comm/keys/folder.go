@@ -21,6 +21,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/comm/credentials"
+	"tributary/internal/atomicfile"
 )
 
 // MaxValid is the default and the longest validity of a file: ten years.
@@ -230,25 +231,7 @@ func writeJSON(path string, v any) error {
 }
 
 // writeFile replaces a file atomically and durably. Only the owner can read the file.
-func writeFile(path string, content []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name()) // fails after the rename
-	_, err = tmp.Write(content)
-	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
-		return err
-	}
-	if dir, err := os.Open(filepath.Dir(path)); err == nil {
-		dir.Sync() // not every system can sync a folder
-		dir.Close()
-	}
-	return nil
-}
+func writeFile(path string, content []byte) error { return atomicfile.Write(path, 0o600, content) }
 
 func absent(path string) bool {
 	_, err := os.Lstat(path)

@@ -192,7 +192,7 @@ class Machines(Launch):
 
     def copy_keys(self, to, source=0):
         self.wait_for("the keys", (self.folder(source) / "keys/workers.creds").exists)
-        shutil.copytree(self.folder(source) / "keys", self.folder(to) / "keys", ignore=shutil.ignore_patterns(".new-*"))
+        shutil.copytree(self.folder(source) / "keys", self.folder(to) / "keys", ignore=shutil.ignore_patterns(".*"))
 
     def lose_disk(self, i):
         shutil.rmtree(self.folder(i))

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"tributary/internal/atomicfile"
 )
 
 // RunFolder is the folder of the journals, which TRIBUTARY_RUN_FOLDER names. In it, `tributary run` leaves marks for
@@ -77,13 +79,5 @@ func (f RunFolder) read(mark string) string {
 
 // write replaces a mark so that no script sees a part of it.
 func (f RunFolder) write(mark, text string) error {
-	partial, err := os.CreateTemp(string(f), "partial-")
-	if err != nil {
-		return err
-	}
-	defer partial.Close()
-	if _, err := partial.WriteString(text); err != nil {
-		return err
-	}
-	return os.Rename(partial.Name(), filepath.Join(string(f), mark))
+	return atomicfile.Write(filepath.Join(string(f), mark), 0o600, []byte(text))
 }
