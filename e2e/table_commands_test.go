@@ -160,7 +160,7 @@ func TestTableCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.until("the rows of four steps", hasRows(24))
-	ps(0, `(?s)embeddings +1.0 kB of 65.5 kB; the fullest chunk uses 84 % of its share.*table user +24 rows.*trouble +The embedding tables are 84 % full.*resume ads --set embedding_memory=1MiB`, "status ads")
+	ps(0, `(?s)embeddings +1.0 kB of 66 kB; the fullest chunk uses 84 % of its share.*table user +24 rows.*trouble +The embedding tables are 84 % full.*resume ads --set embedding_memory=1MiB`, "status ads")
 	ps(0, `"embeddings":\{"tables":\[\{"name":"recent","rows":2,"bytes":88\}.*"bytes":952,"limit_bytes":65536,"used_ratio":0.84375\}`, "status ads --json")
 	first := userIDs(0)[0]
 	ps(0, fmt.Sprintf("^-9223372036854775808\tno row\n%d\t%[1]d 0.5 -2\n1\tno row\n$", first), "lookup ads user -9223372036854775808 %d 1", first)
@@ -188,7 +188,7 @@ func TestTableCommands(t *testing.T) {
 	export(8)
 	ps(0, fmt.Sprintf("^%d\t%[1]d 0.5 -2\n$", first), "lookup ads user %d", first)
 	start(t, "verify", "ps", "checkpoint", "verify", filepath.Join(r.dir, "ps-1")).succeeds()
-	ps(1, `^ps: model.init: the initial rows \(2 of table "recent", 0 of table "unused", 3030 of table "user"\) need .* which is 65.5 kB: raise it.*\n$`, "submit %s --set name=next --set model.init=%s", write(t, r.spec), exported)
+	ps(1, `^ps: model.init: the initial rows \(2 of table "recent", 0 of table "unused", 3030 of table "user"\) need .* which is 66 kB: raise it.*\n$`, "submit %s --set name=next --set model.init=%s", write(t, r.spec), exported)
 }
 
 func TestBrowserTables(t *testing.T) {

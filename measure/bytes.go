@@ -1,16 +1,6 @@
 package measure
 
-import "fmt"
+import "github.com/dustin/go-humanize"
 
 // FormatBytes returns a rounded amount of memory for messages, such as "1.5 GB".
-func FormatBytes(n int64) string {
-	switch {
-	case n >= 10e9:
-		return fmt.Sprintf("%.0f GB", float64(n)/1e9)
-	case n >= 1e9:
-		return fmt.Sprintf("%.1f GB", float64(n)/1e9)
-	case n >= 1e6:
-		return fmt.Sprintf("%.0f MB", float64(n)/1e6)
-	}
-	return fmt.Sprintf("%.1f kB", float64(n)/1e3)
-}
+func FormatBytes(n int64) string { return humanize.Bytes(uint64(max(n, 0))) }

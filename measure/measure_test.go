@@ -9,7 +9,7 @@ import (
 )
 
 func TestDeps(t *testing.T) {
-	deptest.Pure(t)
+	deptest.Pure(t, "github.com/dustin/go-humanize")
 }
 
 func TestText(t *testing.T) {

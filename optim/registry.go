@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hbollon/go-edlib"
+
 	"tributary/internal/mistake"
 )
 
@@ -387,41 +389,11 @@ func nearest(word string, known []string) string {
 	}, word))
 	for _, k := range known {
 		low := strings.ToLower(k)
-		d := editDistance(word, low)
+		d := edlib.OSADamerauLevenshteinDistance(word, low) // A swap of two neighbouring letters counts as one edit.
 		begins := min(len(word), len(low)) >= 3 && (strings.HasPrefix(word, low) || strings.HasPrefix(low, word))
 		if d < dist && (d < len(word)/3+2 || begins) {
 			best, dist = k, d
 		}
 	}
 	return best
-}
-
-// editDistance is the number of letters to insert, delete, replace or swap
-// with their neighbour to turn a into b.
-func editDistance(a, b string) int {
-	const limit = 64 // longer words are not plausible misspellings
-	if len(a) > limit || len(b) > limit {
-		return math.MaxInt
-	}
-	var d [limit + 1][limit + 1]int
-	for i := range len(a) + 1 {
-		for j := range len(b) + 1 {
-			switch {
-			case i == 0:
-				d[i][j] = j
-			case j == 0:
-				d[i][j] = i
-			default:
-				replace := d[i-1][j-1]
-				if a[i-1] != b[j-1] {
-					replace++
-				}
-				d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, replace)
-				if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-					d[i][j] = min(d[i][j], d[i-2][j-2]+1)
-				}
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }

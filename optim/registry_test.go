@@ -129,19 +129,11 @@ func TestRegisterPanics(t *testing.T) {
 func TestSuggest(t *testing.T) {
 	known := []string{"lr", "momentum", "weight_decay", "eps"}
 	for word, want := range map[string]string{
-		"momentun": `"momentum"`, "wieght_decay": `"weight_decay"`, "epsilon": `"eps"`, "LR": `"lr"`,
+		"momentun": `"momentum"`, "wieght_decay": `"weight_decay"`, "epsilon": `"eps"`, "LR": `"lr"`, "rl": `"lr"`,
 		"xyzzyplugh": "want one of", strings.Repeat("a", 1000): "want one of", "": "one of",
 	} {
 		if got := Suggest(word, known); !strings.Contains(got, want) {
 			t.Errorf("Suggest(%.20q) = %s, want %s", word, got, want)
-		}
-	}
-	for _, c := range []struct {
-		a, b string
-		want int
-	}{{"", "", 0}, {"", "abc", 3}, {"kitten", "sitting", 3}, {"ab", "ba", 1}, {"lr", "rl", 1}} {
-		if d, e := editDistance(c.a, c.b), editDistance(c.b, c.a); d != c.want || e != c.want {
-			t.Errorf("editDistance(%q, %q) = %d and %d, want %d", c.a, c.b, d, e, c.want)
 		}
 	}
 }

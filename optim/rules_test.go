@@ -518,14 +518,15 @@ func snapshot(r *Runner[float32]) [][]float32 {
 	return x
 }
 
-// optim stands on layout, vec and what these need, and on nothing else of ours
+// optim stands on layout, vec, an edit distance and what these need, and on nothing else of ours
 // or of others.
 func TestDeps(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := []string{"tributary/optim", "tributary/layout", "tributary/role", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "golang.org/x/sys/cpu"}
+	allowed := []string{"tributary/optim", "tributary/layout", "tributary/role", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "golang.org/x/sys/cpu",
+		"github.com/hbollon/go-edlib", "github.com/hbollon/go-edlib/internal/orderedmap"}
 	for _, p := range strings.Fields(string(out)) {
 		notStd := strings.HasPrefix(p, "tributary/") || strings.Contains(strings.Split(p, "/")[0], ".")
 		if notStd && !slices.Contains(allowed, p) || p == "net" || p == "os/exec" || p == "log/slog" {

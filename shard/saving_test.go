@@ -108,10 +108,10 @@ func TestCheckpointProgress(t *testing.T) {
 	s.write()
 	s.coord = nil
 	s.tick(time.Second)
-	s.heard(wire.OK, "to write the checkpoint at step 1, because the server's memory leaves the shard a buffer of 500.0 kB (2 of 3 MB)")
+	s.heard(wire.OK, "to write the checkpoint at step 1, because the server's memory leaves the shard a buffer of 500 kB (2 of 3 MB)")
 	fileWork = "syncing the file: 1 of 3 MB"
 	s.tick(time.Second)
-	s.heard(wire.OK, "500.0 kB (syncing the file: 1 of 3 MB)")
+	s.heard(wire.OK, "500 kB (syncing the file: 1 of 3 MB)")
 }
 
 // A failed write loses the batches before it. The shard starts over if it still has them. Otherwise it drops the

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/mitchellh/go-wordwrap"
 )
 
 // lineLen is the width at which text is wrapped for a terminal.
@@ -14,26 +15,9 @@ const lineLen = 90
 func wrap(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		if strings.HasPrefix(line, " ") {
-			continue
+		if !strings.HasPrefix(line, " ") {
+			lines[i] = wordwrap.WrapString(line, lineLen)
 		}
-		var b strings.Builder
-		n := 0
-		for word := range strings.FieldsSeq(line) {
-			length := utf8.RuneCountInString(word)
-			switch {
-			case n == 0:
-			case n+1+length > lineLen:
-				b.WriteByte('\n')
-				n = 0
-			default:
-				b.WriteByte(' ')
-				n++
-			}
-			b.WriteString(word)
-			n += length
-		}
-		lines[i] = b.String()
 	}
 	return strings.Join(lines, "\n")
 }

@@ -36,7 +36,7 @@ func TestLeftBehindIsReportedOnceItExceedsTheCheckpoints(t *testing.T) {
 	folder := filepath.Join(run.Dir, "cluster", "ps-1", "fit", "left-behind")
 	var out strings.Builder
 	largeLeftBehind(run.Usage("fit")).print(&out)
-	for _, want := range []string{"left-behind\t0.3 kB", "checkpoints (0.2 kB)", "\t" + folder + "\n\tYou may delete"} {
+	for _, want := range []string{"left-behind\t300 B", "checkpoints (200 B)", "\t" + folder + "\n\tYou may delete"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, &out)
 		}

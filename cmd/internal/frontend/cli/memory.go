@@ -1,18 +1,15 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
-	"io/fs"
 	"math"
 	"os"
-	"path"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"strconv"
-	"strings"
 	"sync/atomic"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // The garbage collector runs when garbage reaches garbageBytes or garbagePercent of the live heap, whichever is more.
@@ -119,61 +116,16 @@ func percentFor(live uint64) int {
 	return max(garbagePercent, int(100*garbageBytes/max(live, smallHeap)))
 }
 
-// Memory returns the number of bytes that this process may use, or 0 if unknown.
-func Memory() int64 { return memory(os.DirFS("/")) }
+// Memory returns the number of bytes that this process may use, or 0 if unknown. That is the machine's memory, or the
+// limit of the container or service manager if that is lower.
+func Memory() int64 { return leastLimit(memlimit.FromSystem, memlimit.FromCgroup) }
 
-// memory returns the machine's memory, or the limit of the container or service manager if that is lower. root is the
-// root of the file system.
-func memory(root fs.FS) int64 {
-	limit := int64(0)
-	if b, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
-		for line := range bytes.Lines(b) {
-			if f := bytes.Fields(line); len(f) == 3 && string(f[0]) == "MemTotal:" {
-				if n, err := strconv.ParseInt(string(f[1]), 10, 64); err == nil {
-					limit = n << 10
-				}
-			}
+// leastLimit returns the lowest limit that a provider knows, or 0.
+func leastLimit(providers ...memlimit.Provider) (least int64) {
+	for _, provider := range providers {
+		if n, err := provider(); err == nil && int64(n) > 0 && (least == 0 || int64(n) < least) {
+			least = int64(n)
 		}
 	}
-	for _, file := range limitFiles(root) {
-		b, err := fs.ReadFile(root, file)
-		if err != nil {
-			continue
-		}
-		// "max", or a number near 2⁶³ in cgroup v1, means that there is no limit.
-		if n, err := strconv.ParseInt(string(bytes.TrimSpace(b)), 10, 64); err == nil && n > 0 && (limit == 0 || n < limit) {
-			limit = n
-		}
-	}
-	return limit
-}
-
-// limitFiles returns the files with the memory limits of this process's control group and of its ancestors, for cgroup
-// v1 and v2. A container sees its own group as the root, whatever the group's name is.
-func limitFiles(root fs.FS) []string {
-	b, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return nil
-	}
-	var files []string
-	for line := range strings.Lines(string(b)) {
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) != 3 {
-			continue
-		}
-		mount, file := "sys/fs/cgroup", "memory.max"
-		if parts[1] != "" {
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-			if !strings.Contains(","+parts[1]+",", ",memory,") {
-				continue
-			}
-		}
-		for group := path.Clean("/" + parts[2]); ; group = path.Dir(group) {
-			files = append(files, path.Join(mount, group, file))
-			if group == "/" {
-				break
-			}
-		}
-	}
-	return files
+	return least
 }

@@ -4,33 +4,28 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
-	"testing/fstest"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 func TestMemory(t *testing.T) {
-	const machine = "MemTotal:       16384 kB\nMemFree:  1 kB\n"
+	none := func() (uint64, error) { return 0, memlimit.ErrNoLimit }
 	for name, c := range map[string]struct {
-		files map[string]string
-		want  int64
+		machine, group memlimit.Provider
+		want           int64
 	}{
-		"unknown":     {nil, 0},
-		"a machine":   {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/memory.max": "max\n"}, 16384 << 10},
-		"a container": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000000\n"}, 1000000},
-		"a service, by its slice": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/system.slice/ps.service\n",
-			"sys/fs/cgroup/system.slice/ps.service/memory.max": "3000000\n", "sys/fs/cgroup/system.slice/memory.max": "2000000\n"}, 2000000},
-		"version 1": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "5:cpu,cpuacct:/x\n4:memory:/docker/ab\n",
-			"sys/fs/cgroup/memory/docker/ab/memory.limit_in_bytes": "4000000\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, 4000000},
-		"version 1 in a container": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "4:memory:/docker/ab\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "5000000\n"}, 5000000},
-		"more than there is":       {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "99999999999\n"}, 16384 << 10},
+		"unknown":            {none, none, 0},
+		"a machine":          {memlimit.Limit(16), none, 16},
+		"a container":        {memlimit.Limit(16), memlimit.Limit(4), 4},
+		"more than there is": {memlimit.Limit(16), memlimit.Limit(99), 16},
 	} {
-		root := fstest.MapFS{}
-		for file, text := range c.files {
-			root[file] = &fstest.MapFile{Data: []byte(text)}
-		}
-		if got := memory(root); got != c.want {
+		if got := leastLimit(c.machine, c.group); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
+	}
+	if got := Memory(); got < 64<<20 {
+		t.Errorf("this machine has %d bytes", got)
 	}
 }
 
