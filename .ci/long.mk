@@ -82,7 +82,7 @@ RESEARCH_MODULES = test_loss% $(EXAMPLE_MODULES)
 LOOP_MODULES = test_conformance test_differential test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long
 
-long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next three do
+long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next four do
 	$(LONG_PYTHON) $(filter $(LAUNCHER_MODULES),$(LONG_MODULES))
 
 long-python-loops: build python-current ## idioms of training scripts, and a few drawn scripts
@@ -93,7 +93,10 @@ long-python-research: build python-current ## losses, and the examples from pape
 	TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) $(EXAMPLE_MODULES)
 
 long-python-package: build python-current ## trainers, process groups, federated clients, and all other modules
-	$(LONG_PYTHON) $(filter-out $(LAUNCHER_MODULES) $(LOOP_MODULES) $(RESEARCH_MODULES),$(LONG_MODULES))
+	$(LONG_PYTHON) $(filter-out $(LAUNCHER_MODULES) $(LOOP_MODULES) $(RESEARCH_MODULES) test_pypi,$(LONG_MODULES))
+
+long-python-pypi: build python-current ## the wheel and its extras in a plain virtual environment; pip downloads the newest torch
+	$(LONG_PYTHON) test_pypi
 
 long-papers: build ## every command of the table of methods; ROWS=swats selects rows by a pattern; needs micromamba
 	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium=1.2.3"
