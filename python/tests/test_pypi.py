@@ -54,7 +54,8 @@ class PyPI(unittest.TestCase):
         folder = tempfile.TemporaryDirectory(prefix="tributary-")
         self.addCleanup(folder.cleanup)
         self.dir = pathlib.Path(folder.name)
-        (self.dir / "examples").symlink_to(ROOT / "examples")
+        for name in "examples", "dataset":
+            (self.dir / name).symlink_to(ROOT / name)
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
         subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir / "dist", system], check=True)
         subprocess.run([sys.executable, "-m", "venv", self.dir / "env"], check=True)
