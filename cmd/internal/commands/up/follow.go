@@ -173,8 +173,8 @@ func (u *Runner) ended(s *watch.Status, took time.Duration) error {
 	}
 	u.show.Printf("model          %s", model)
 	u.show.Printf("metrics        %s", metrics)
-	if u.spec.IsFederated() {
-		u.show.Printf("rounds         %s", filepath.Join(u.dir, watch.RoundsFile))
+	if rounds := filepath.Join(u.dir, watch.RoundsFile); rundir.Exists(rounds) { // Servers write none if every round has all clients.
+		u.show.Printf("rounds         %s", rounds)
 	}
 	u.show.Printf("curves         %s", filepath.Join(u.dir, rundir.CurvesFile))
 	u.show.Printf("digest         %s", checkpoint.Digest(o.Params))
