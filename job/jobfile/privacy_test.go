@@ -2,11 +2,13 @@ package jobfile
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/privacy"
 )
 
 const privateJob = `
@@ -124,5 +126,19 @@ func TestPrivateJob(t *testing.T) {
 	const warning = "privacy protects whole clients"
 	if few, err := compilePrivate("federated.clients=99"); err != nil || !strings.Contains(few.Explain(), warning) || strings.Contains(p.Explain(), warning) {
 		t.Errorf("want a warning for 99 clients and none for 200: %v", err)
+	}
+}
+
+func TestExplainsTheEpsilonOfThePlannedRounds(t *testing.T) {
+	for noise, end := range map[float64]string{2: "\n", 0.8: ", so the job ends earlier\n"} {
+		p, err := compilePrivate(fmt.Sprint("privacy.noise=", noise))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// A finished job reports the same number.
+		reported := strings.Fields(p.Privacy.Report((*privacy.Spent)(nil).Add(50, nil)).String())[1]
+		if want := "the 50 planned rounds need epsilon " + reported + end; !strings.Contains(p.Explain(), want) {
+			t.Errorf("no %q in\n%s", want, p.Explain())
+		}
 	}
 }

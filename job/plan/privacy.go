@@ -2,8 +2,11 @@ package plan
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"time"
+
+	"tributary/privacy"
 )
 
 // explainPrivacy returns the rows that describe a private job's budget and mechanism, and its warnings. It returns ""
@@ -18,6 +21,11 @@ func (p *Pipeline) explainPrivacy() string {
 		fmt.Fprintf(&b, "%-14s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	row("privacy", "epsilon %v at delta %v for each client; with a noise multiplier of %v the budget pays for %d rounds", x.Epsilon, x.Delta, x.Noise, x.MaxRounds)
+	planned, early := x.Report(&privacy.Spent{Rounds: x.Rounds}), ""
+	if x.Rounds > x.MaxRounds {
+		early = ", so the job ends earlier"
+	}
+	row("", "the %d planned rounds need epsilon %v%s", x.Rounds, math.Ceil(planned.Epsilon*1e3)/1e3, early)
 	row("", "a round samples each of %d clients with probability %.4g, and divides the noisy sum by %d; clip: %v",
 		x.Clients, x.Rate(), x.Expected, p.Spec.Privacy.Clip)
 	for _, text := range p.Spec.PrivacyWarnings() {

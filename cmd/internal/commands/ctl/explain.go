@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -20,16 +21,21 @@ import (
 
 // ExplainCmd explains a job file or a job of a cluster.
 type ExplainCmd struct {
-	Of      string   `arg:"" name:"job" help:"Name of a job, the folder of its run, or a job file; - is standard input."`
+	Of      string   `arg:"" name:"job" optional:"" help:"Name of a job, the folder of its run, or a job file; - is standard input. Without one, the built-in job that the other flags describe."`
 	Set     []string `help:"Change a field of the file." sep:"none" placeholder:"KEY=VALUE"`
+	Data    string   `help:"Explain the job on this data, as up and submit take it." placeholder:"NAME" env:"-"`
+	Label   string   `help:"The column to predict; short for --set data.label=…" placeholder:"COLUMN" env:"-"`
 	Tensors bool     `help:"List the tensors, too."`
 	follow.ClusterFlags
 }
 
 // Run prints the compiled pipeline.
 func (c *ExplainCmd) Run(ctx context.Context) error {
-	if c.namesFile() {
-		file := &jobflags.Flags{File: c.Of, Set: c.Set}
+	if c.Of == "" && c.Data == "" && len(c.Set) == 0 {
+		return errors.New("explain needs a job: give its name or its file, or describe a built-in one with --data or --set")
+	}
+	if c.Of == "" || c.namesFile() {
+		file := &jobflags.Flags{File: c.Of, Set: c.Set, Data: c.Data, Label: c.Label}
 		spec, err := file.Load()
 		if err != nil {
 			return err
@@ -38,10 +44,13 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 		if err == nil {
 			err = c.explain(plan.WithNodeIntervals(rec, file.Combined.Given), nil)
 		}
-		if err != nil || !spec.IsFederated() {
+		if err != nil || !spec.IsFederated() || c.Of == "" {
 			return file.ExplainMissingFile(err)
 		}
 		return file.PrintOrigins()
+	}
+	if c.Data != "" || c.Label != "" {
+		return fmt.Errorf("job %s already has its data: leave out either the job, or --data and --label", c.Of)
 	}
 	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Of)
 	if err != nil {
