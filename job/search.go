@@ -103,7 +103,7 @@ func (s *Spec) checkSearch(c *checker) {
 		}
 		return
 	}
-	c.between("search.version", x.Version, 0, search.StrictVersion)
+	c.between("search.version", x.Version, 0, search.HeldOutVersion)
 	c.between("search.defaults", len(x.Defaults), 0, maxPatterns)
 	if x.Timeout != 0 && !x.RunsCommand() {
 		c.bad("search.timeout", "limits the trials of a command: leave it out for a built-in model")

@@ -43,12 +43,16 @@ type Config struct {
 }
 
 // Version is the [Config.Version] of the searches of release 0.2.0. Version 0 may repeat settings while others are
-// untried. New searches have [StrictVersion].
+// untried. New searches have [HeldOutVersion].
 const Version = 1
 
 // StrictVersion is the first version that passes every setting to a command, refuses output that can be read in several
 // ways, and fits its surrogate model to a sample of the results.
 const StrictVersion = 2
+
+// HeldOutVersion is the first version that, if the user names no goal, prefers a command's validation loss to its
+// training loss, and refuses a score.
+const HeldOutVersion = 3
 
 // StepCount returns the number of steps that the search job needs to run all trials, Parallel at a time.
 func (c *Config) StepCount() uint64 {

@@ -161,7 +161,7 @@ var about = []Field{
 	{Path: "search.command", Range: "list: a program and its arguments", Meaning: "Each trial runs this command instead of a built-in model. Workers run it only if they were started with it."},
 	{Path: "search.timeout", Range: "seconds; 0: an hour without output", Meaning: "Time after which a trial of the command has failed."},
 	{Path: "search.defaults", Range: "list of fields", Meaning: "Values that give way when a trial has another optimizer or model. Those that you did not give are added. For a command, search.minimise here means that you named no goal."},
-	{Path: "search.version", Range: "0 to 2", Meaning: "How trials are chosen and built, and how a command's output is read. Stored searches keep their version and their results."},
+	{Path: "search.version", Range: "0 to 3", Meaning: "How trials are chosen and built, and how a command's output is read. Stored searches keep their version and their results."},
 	{Path: "search.minimise", Range: "loss, error, seconds, parameters, or a measure of the job", Meaning: "What the best trial has least of. Loss and error rate are measured on the held-out examples."},
 	{Path: "search.keep", Range: "list such as [seconds < 20]", Meaning: "Limits that the best trial keeps, for the same measures."},
 	{Path: "search.landscape.model", Range: "safetensors file on the workers' machines", Meaning: "Set by tributary landscape --cluster: each trial is the loss at a point around this model."},

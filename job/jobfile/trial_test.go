@@ -44,7 +44,7 @@ func TestStoredSearchKeepsItsTrials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, err := ParseSaved([]byte(strings.Replace(string(b), "  version: 2\n", "", 1)))
+	stored, err := ParseSaved([]byte(strings.Replace(string(b), "  version: 3\n", "", 1)))
 	if err != nil {
 		t.Fatal(err)
 	}

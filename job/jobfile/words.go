@@ -148,7 +148,7 @@ var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, 
 	Local:     job.Local{Epochs: 1, Batch: job.DefaultLocalBatch, LR: 0.05, Loss: job.LossOfSteps}}
 
 // DefaultSearch holds the defaults of the section search.
-var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimise: "loss", Holdout: 0.2, Version: search.StrictVersion}
+var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimise: "loss", Holdout: 0.2, Version: search.HeldOutVersion}
 
 // defaultDecentralized holds the defaults of the section decentralized.
 var defaultDecentralized = func() job.Decentralized {

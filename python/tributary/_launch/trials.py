@@ -11,10 +11,11 @@ def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> 
 
     Args:
         score: The value of the metric that the search optimizes. Omit it if you pass that metric as a keyword argument.
+            A score has no direction, so the search needs `--maximise score` or `--minimise score`.
         **measures: Metrics as keyword arguments, such as `loss=0.25`.
     """
     if score is not None:
         measures = {**measures, "score": score}
     if not measures:
-        raise TypeError("report() needs a number, as in report(0.25) or report(loss=0.25, accuracy=0.9)")
+        raise TypeError("report() needs a number, as in report(loss=0.25, accuracy=0.9)")
     print("tributary.report: " + " ".join(f"{name}={float(value)!r}" for name, value in measures.items()), flush=True)

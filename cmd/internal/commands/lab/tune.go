@@ -26,7 +26,7 @@ type TuneCmd struct {
 	Trials   *int          `help:"Number of trials (default: 40); at most one for each point of the search space." placeholder:"N"`
 	By       string        `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64        `help:"Length of a trial (default: the job's length)." placeholder:"N"`
-	Minimise string        `help:"Quantity to minimize: loss, error, seconds, parameters, or a measure of the job. A measure for which higher is better is maximized (default: loss, or the job's main measure)." placeholder:"MEASURE"`
+	Minimise string        `help:"Quantity to minimize: loss, error, seconds, parameters, or a measure of the job. A measure for which higher is better is maximized (default: loss, a script's validation loss, or the job's main measure)." placeholder:"MEASURE"`
 	Maximise string        `help:"Measure to maximize instead." placeholder:"MEASURE"`
 	Timeout  time.Duration `help:"Time after which a trial of the command after -- has failed (default: an hour without output)." placeholder:"DURATION" env:"-"`
 	Keep     []string      `help:"Constraint on the best trial, as in --keep 'seconds < 20'; may be repeated." sep:"none" placeholder:"LIMIT"`

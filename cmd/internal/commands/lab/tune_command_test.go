@@ -39,6 +39,13 @@ func TestTuneAsksForTheDirection(t *testing.T) {
 	}
 }
 
+func TestTuneComparesValidationLosses(t *testing.T) {
+	out, err := tuneScript(t, &TuneCmd{}, "echo loss: $((9 - {depth})) - val_loss: {depth}", "depth=1,2")
+	if err != nil || !strings.Contains(out, ": depth=1, in") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 func TestTuneWarnsOfUnusedSettings(t *testing.T) {
 	out, err := tuneScript(t, &TuneCmd{}, "echo loss=1", "depth=1,2")
 	if err != nil || !strings.Contains(out, "does not pass depth on") || !strings.Contains(out, "all trials have the same result") {

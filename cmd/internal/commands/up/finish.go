@@ -8,6 +8,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/cmd/internal/local/trials"
 	"tributary/curves"
 	"tributary/measure"
 	"tributary/watch"
@@ -43,6 +44,9 @@ func (u *Runner) curvatures(o *results.Model) error {
 // searched saves the files of a hyperparameter search, and reports how the search ended.
 func (u *Runner) searched(s *watch.Status, o *results.Model, took time.Duration) error {
 	u.show.Printf("%s after %.1f s", s.State, took.Seconds())
+	if err := trials.CheckComparable(u.trialsDir(), u.spec.Search.Trials); err != nil {
+		return err
+	}
 	best, err := results.SaveSearch(u.dir+string(filepath.Separator), u.task, o.Params, u.show.Printf)
 	if s.State == watch.Stopped {
 		u.show.Printf("resume with    %s", u.again())

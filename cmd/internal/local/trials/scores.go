@@ -37,11 +37,15 @@ var (
 	secondNumber = regexp.MustCompile(`^(?:[,.]|\s*│\s*-?)\d|^(?:\s{4,}` + number + `)+\s*$`)
 )
 
+// heldOutLosses are the usual names of a loss on data that training has not seen, in the order of preference.
+var heldOutLosses = []string{"val_loss", "valid_loss", "validation_loss", "eval_loss", "evaluation_loss", "dev_loss", "test_loss"}
+
 // scores finds the measures of a trial in its output, in forms such as `loss=0.25`, `val loss: 0.25`, `"loss": 0.25`
 // and `│ loss │ 0.25 │`. The last value of a measure counts, but a line of tributary.report wins over other lines.
 type scores struct {
 	config  *search.Config
 	columns []column // the measure to optimize, then the other measures, and last the fallback name "score"
+	heldOut []column // the losses of [heldOutLosses], if the user has named no goal
 	line    []byte   // the incomplete last line
 	last    string   // the last line that is not empty
 }
@@ -79,16 +83,30 @@ const (
 func newScores(c *search.Config) *scores {
 	s := &scores{config: c}
 	for _, name := range append(c.Measured(), "score") {
-		shown, _ := search.Shown(name)
-		words := word.FindAllString(strings.ToLower(shown), -1)
-		pattern := `(?:^|[^\pL\d])((?:[\pL\d]+[_/.@-])+|\pL[\pL\d]*` + joint + `)?(` + strings.Join(words, joint) + `(?:[ _-]score)?)` +
-			assign + wrapper + `(` + grouped + `|` + number + `)`
-		if c.Version < search.StrictVersion {
-			pattern = `(?:^|[^\w./@-])()(` + regexp.QuoteMeta(shown) + `)(?:['"]?\s*[=:]\s*['"]?|\s+)` + wrapper + `(` + number + `)`
+		s.columns = append(s.columns, newColumn(name, c.Version))
+	}
+	if s.infersGoal() {
+		for _, name := range heldOutLosses {
+			s.heldOut = append(s.heldOut, newColumn(name, c.Version))
 		}
-		s.columns = append(s.columns, column{name: name, word: words[0], pattern: regexp.MustCompile(`(?i)` + pattern)})
 	}
 	return s
+}
+
+// infersGoal reports whether the names in the output must show what to optimize, and in which direction.
+func (s *scores) infersGoal() bool {
+	return s.config.Version >= search.HeldOutVersion && !s.config.NamesGoal()
+}
+
+func newColumn(name string, version int) column {
+	shown, _ := search.Shown(name)
+	words := word.FindAllString(strings.ToLower(shown), -1)
+	pattern := `(?:^|[^\pL\d])((?:[\pL\d]+[_/.@-])+|\pL[\pL\d]*` + joint + `)?(` + strings.Join(words, joint) + `(?:[ _-]score)?)` +
+		assign + wrapper + `(` + grouped + `|` + number + `)`
+	if version < search.StrictVersion {
+		pattern = `(?:^|[^\w./@-])()(` + regexp.QuoteMeta(shown) + `)(?:['"]?\s*[=:]\s*['"]?|\s+)` + wrapper + `(` + number + `)`
+	}
+	return column{name: name, word: words[0], pattern: regexp.MustCompile(`(?i)` + pattern)}
 }
 
 // Write implements [io.Writer]. A carriage return also ends a line, because progress bars print no newline.
@@ -118,22 +136,27 @@ func (s *scores) endLine() {
 		line = after
 	}
 	lower := strings.ToLower(line)
-	for i := range s.columns {
-		c := &s.columns[i]
+	read := func(c *column, named bool) {
 		if !strings.Contains(lower, c.word) {
-			continue
+			return
 		}
 		all := c.candidates(line, isReport, strict)
 		if len(all) == 0 {
-			continue
+			return
 		}
 		r := all[len(all)-1]
 		if strict {
-			r = choose(all, i > 0 || s.config.NamesGoal())
+			r = choose(all, named)
 		}
 		if r.line = s.last; r.source >= c.source {
 			c.reading = r
 		}
+	}
+	for i := range s.columns {
+		read(&s.columns[i], i > 0 || s.config.NamesGoal())
+	}
+	for i := range s.heldOut {
+		read(&s.heldOut[i], true)
 	}
 }
 
@@ -195,14 +218,31 @@ func nameOne(names []string) string {
 	return fmt.Sprintf("%s: name one of them, as in --minimise %s or --maximise %[2]s", strings.Join(names, " and "), names[0])
 }
 
+// loss returns the column of the measure that the search names, or else of the best held-out loss in the output, with
+// its name in [heldOutLosses]. What the command has passed to tributary.report wins over what it has only printed.
+func (s *scores) loss() (c column, heldOut string) {
+	for _, least := range []source{reported, joined} {
+		if i := slices.IndexFunc(s.heldOut, func(c column) bool { return c.source >= least }); i >= 0 {
+			c = s.heldOut[i]
+			c.name = s.columns[0].name
+			return c, heldOutLosses[i]
+		}
+		if s.columns[0].source >= least {
+			break
+		}
+	}
+	return s.columns[0], ""
+}
+
 // goal returns the column of the measure to optimize. It falls back to the column "score", and sets isScore, if a score
 // was printed in a more reliable form (see [source]). As an exception, val_loss wins over "test score".
 func (s *scores) goal() (c column, isScore bool) {
-	c, score := s.columns[0], s.columns[len(s.columns)-1]
+	c, _ = s.loss()
+	score := s.columns[len(s.columns)-1]
 	if score.source < printed || score.source <= c.source || c.source == joined && score.qualifier != "" {
 		return c, false
 	}
-	if score.name = c.name; score.source == printed && score.qualifier != "" && !s.config.NamesGoal() {
+	if score.name = c.name; s.infersGoal() || score.source == printed && score.qualifier != "" && !s.config.NamesGoal() {
 		score.doubt = fmt.Sprintf("has a score and no loss: say which is better, with --maximise %s or --minimise %[1]s", score.reading.name)
 	}
 	return score, true
@@ -213,6 +253,7 @@ func (s *scores) result(took time.Duration) result {
 	s.endLine()
 	goal, isScore := s.goal()
 	res := result{Measured: map[string]float64{}, Read: describe(&goal, isScore && !s.config.NamesGoal())}
+	_, res.HeldOut = s.loss()
 	for i, c := range append([]column{goal}, s.columns[1:len(s.columns)-1]...) {
 		name, sign := search.Shown(c.name)
 		switch {

@@ -116,6 +116,40 @@ func TestUnclearOutputIsRefused(t *testing.T) {
 	}
 }
 
+func TestGoalIsNotGuessed(t *testing.T) {
+	for output, want := range map[string]float64{
+		keras:          0.1485,
+		lightningPlain: 0.25,
+		transformers:   0.25,
+		"Val Loss: 0.6\nTrain Loss: 0.5\nloss 0.4":             0.6,
+		"valid_loss=0.6 test_loss=0.7":                         0.6,
+		"loss=0.1 val_loss=0.6 best_val_loss=0.5":              0.6,
+		"loss=0.1 val/loss=0.6\nscore: 4":                      0.6,
+		"tributary.report: loss=1 val_loss=2":                  2,
+		"tributary.report: loss=1\nval_loss=2":                 1,
+		"tributary.report: test_loss=1\nval_loss=2":            1,
+		"loss: 2\nscore: 4":                                    2,
+		"retrieval loss: 3\nlatest_loss=4 interval 5\nloss: 2": 2,
+	} {
+		if got := read(search.HeldOutVersion, "", output); got.Fault != search.Fine || got.Measured["loss"] != want || strings.Contains(got.Read, "taken for") {
+			t.Errorf("%q: %+v, want %v", output, got, want)
+		}
+	}
+	for _, output := range []string{"score: 0.9", "val_loss=1\ntributary.report: score=0.9"} {
+		if got := read(search.HeldOutVersion, "", output); got.Fault != search.Unclear || !strings.Contains(got.Reason, "--maximise score or --minimise score") {
+			t.Errorf("%q: %+v, want a question", output, got)
+		}
+		for goal, want := range map[string]float64{"score": 0.9, "loss": 0.9, "-score": -0.9} {
+			if got := read(search.HeldOutVersion, goal, output); got.Measured[goal] != want {
+				t.Errorf("%q with the goal %s: %+v, want %v", output, goal, got, want)
+			}
+		}
+	}
+	if got := read(search.HeldOutVersion, "loss", keras); got.Measured["loss"] != 0.3066 {
+		t.Errorf("--minimise loss gives %+v", got)
+	}
+}
+
 func FuzzScores(f *testing.F) {
 	f.Add([]byte("loss=-nan\raccuracy 1e999"))
 	f.Add([]byte(keras + lightningRich))

@@ -2,6 +2,7 @@
 package trials
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,6 +63,8 @@ type result struct {
 	Fault      search.Fault       `json:"fault,omitempty"`
 	Reason     string             `json:"reason,omitempty"`
 	Read       string             `json:"read,omitempty"` // tells the user how the result was parsed
+	// HeldOut is the name of the validation loss that was read in place of the loss, if any.
+	HeldOut string `json:"held_out,omitempty"`
 }
 
 // storedResult returns the result of a trial from the folder dir, and reports whether there is one.
@@ -89,6 +92,23 @@ func FirstReading(dir string, n int) (text string, err error) {
 		}
 	}
 	return text, err
+}
+
+// CheckComparable returns an error if the first n trials in dir were not all read by the same loss. That happens if the
+// user has named no goal, and the command validates only with some settings.
+func CheckComparable(dir string, n int) error {
+	first, heldOut := -1, ""
+	for number := range n {
+		switch res, ok := storedResult(dir, number); {
+		case !ok || res.Fault != search.Fine:
+		case first < 0:
+			first, heldOut = number, res.HeldOut
+		case res.HeldOut != heldOut:
+			return fmt.Errorf("trial %d printed %s and trial %d printed %s, which cannot be compared: name the measure in a new search, as in --minimise %s",
+				first, cmp.Or(heldOut, "only loss"), number, cmp.Or(res.HeldOut, "only loss"), cmp.Or(heldOut, res.HeldOut))
+		}
+	}
+	return nil
 }
 
 // Run returns the stored result of the trial if there is one, and otherwise runs the command.
