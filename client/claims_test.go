@@ -12,7 +12,6 @@ import (
 	"tributary/internal/rng"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
 )
 
@@ -27,7 +26,7 @@ type claimRig struct {
 	*rig
 	near     func(worker, shard int) bool
 	diverges func(worker int) float32 // is added to some of the worker's results
-	isOlder  func(worker int) bool    // The worker writes no copies.
+	noCopies func(worker int) bool    // The worker writes no copies.
 	lose     func(*wire.Message) bool
 
 	sent, received [claimWorkers]int // bytes of tensors and shares that have crossed a link in second phases
@@ -48,7 +47,7 @@ func newClaimRig(t *testing.T, near func(worker, shard int) bool, broadcast bool
 		change(s)
 	}
 	r := &claimRig{rig: newRig(t, s, claimWorkers), near: near, results: map[uint64][]float32{}, shares: map[stateKey][]byte{},
-		diverges: func(int) float32 { return 0 }, isOlder: func(int) bool { return false }, lose: func(*wire.Message) bool { return false }}
+		diverges: func(int) float32 { return 0 }, noCopies: func(int) bool { return false }, lose: func(*wire.Message) bool { return false }}
 	r.pipe.Broadcast = broadcast
 	for i, ses := range r.sessions {
 		ses.plan.Broadcast = broadcast
@@ -105,7 +104,7 @@ func (r *claimRig) compute(s *Session, work *Work, rank int) Contribution {
 	if rank == 0 {
 		r.results[work.Step+1] = slices.Clone(c.Grad)
 	}
-	if rank == work.Ranks[0] && !r.isOlder(worker) {
+	if rank == work.Ranks[0] && !r.noCopies(worker) {
 		c.Result = work.Result
 		for _, other := range work.Shares {
 			c.Shares = append(c.Shares, shareOf(other, c.Grad))
@@ -203,14 +202,14 @@ func TestResultOfRankZeroMustBeFinite(t *testing.T) {
 	}
 }
 
-func TestClaimsBesideAnOlderWorker(t *testing.T) {
+func TestClaimsBesideAWorkerWithoutCopies(t *testing.T) {
 	eachPublishing(t, func(t *testing.T, broadcast bool) {
-		for older := range 2 {
+		for plain := range 2 {
 			r := newClaimRig(t, colocated, broadcast, nil)
-			r.isOlder = func(worker int) bool { return worker == older }
+			r.noCopies = func(worker int) bool { return worker == plain }
 			r.reach(6)
-			if r.received[older] != 3*claimModel*3/4 || r.received[2] != 0 {
-				t.Errorf("with the older worker %d, the workers have received %v bytes", older, r.received)
+			if r.received[plain] != 3*claimModel*3/4 || r.received[2] != 0 {
+				t.Errorf("with no copies from worker %d, the workers have received %v bytes", plain, r.received)
 			}
 		}
 	})
@@ -266,16 +265,12 @@ func TestRanksMoveAfterTheirClaims(t *testing.T) {
 }
 
 func TestWorkAsksForNoCopies(t *testing.T) {
-	older := newClaimRig(t, colocated, true, nil)
-	for _, s := range older.sessions {
-		s.led.Abilities &^= ledger.Claims
-	}
 	decided := newClaimRig(t, colocated, true, nil)
 	for _, s := range decided.sessions {
 		s.plan.Streaming = false
 	}
 	local := newClaimRig(t, func(int, int) bool { return true }, true, nil)
-	for name, r := range map[string]*claimRig{"an older server": older, "steps that commit by decision": decided, "one machine": local} {
+	for name, r := range map[string]*claimRig{"steps that commit by decision": decided, "one machine": local} {
 		r.train(1, r.compute)
 		if work, ok := r.take(r.sessions[1]); !ok || work.Phase != 1 || work.Result || work.Shares != nil {
 			t.Errorf("with %s, the work of phase %d asks for a result (%v) or the shares %v", name, work.Phase, work.Result, work.Shares)

@@ -9,12 +9,11 @@ import (
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // computing returns a worker that has taken step 0 of rank 0, and its contribution. The model has two tensors of 24
-// values. olderShard, unless it is negative, does not say that it takes prefixes.
-func computing(t *testing.T, olderShard int) (*script, Contribution) {
+// values.
+func computing(t *testing.T) (*script, Contribution) {
 	t.Helper()
 	x := newScript(t, func(p *plan.Worker) {
 		p.Layout, _ = layout.New([]layout.Tensor{{Name: "a", Shape: []int{24}}, {Name: "b", Shape: []int{24}}}, 4)
@@ -22,9 +21,6 @@ func computing(t *testing.T, olderShard int) (*script, Contribution) {
 	}).member(0)
 	for _, h := range x.said(wire.Where) {
 		here := wire.Header{Kind: wire.Here, View: h.View, Rank: h.Rank, Seq: h.Seq}
-		if int(h.Shard) != olderShard {
-			here.Count = protocol.TakesPrefixes
-		}
 		x.fromShard(int(h.Shard), here, nil)
 	}
 	x.give(0, all()...)
@@ -43,7 +39,7 @@ func (x *script) sent(outs []Out, err error) []wire.Header {
 }
 
 func TestPrefixSendsFinalChunks(t *testing.T) {
-	x, c := computing(t, -1)
+	x, c := computing(t)
 	for _, step := range []struct {
 		n    int
 		want []uint32
@@ -64,15 +60,8 @@ func TestPrefixSendsFinalChunks(t *testing.T) {
 	}
 }
 
-func TestPrefixWaitsForOlderShards(t *testing.T) {
-	x, c := computing(t, 2)
-	if early, late := x.sent(x.s.PushPrefix(c, 48, x.now)), x.sent(x.s.Push(c, x.now)); len(early) != 0 || len(late) != 12 {
-		t.Errorf("%d chunks left early and %d with Push, want 0 and 12", len(early), len(late))
-	}
-}
-
 func TestPrefixIsHandedOutAgain(t *testing.T) {
-	x, c := computing(t, -1)
+	x, c := computing(t)
 	x.sent(x.s.PushPrefix(c, 24, x.now))
 	if w := x.take(); w.Step != 0 || !slices.Equal(w.Ranks, []int{0}) {
 		t.Fatalf("work %+v, want step 0 of rank 0 again", w)
@@ -91,7 +80,7 @@ func TestChangedPrefixHaltsTheJob(t *testing.T) {
 		"state":    func(c *Contribution) { c.State = []byte("x") },
 		"unused":   func(c *Contribution) { c.Unused = []int{0} },
 	} {
-		x, c := computing(t, -1)
+		x, c := computing(t)
 		x.sent(x.s.PushPrefix(c, 24, x.now))
 		change(&c)
 		outs, err := x.s.Push(c, x.now)
@@ -102,7 +91,7 @@ func TestChangedPrefixHaltsTheJob(t *testing.T) {
 }
 
 func TestOverridesTravelWithEveryChunk(t *testing.T) {
-	x, c := computing(t, -1)
+	x, c := computing(t)
 	sgd, err := optim.New[float32]("sgd", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +128,7 @@ func TestOverridesTravelWithEveryChunk(t *testing.T) {
 // refused, so it must load the rank's state for the next step.
 func TestCommitDuringPrefixReloadsRank(t *testing.T) {
 	for _, completed := range []bool{false, true} {
-		x, c := computing(t, -1)
+		x, c := computing(t)
 		x.sent(x.s.PushPrefix(c, 24, x.now))
 		if completed {
 			x.sent(x.s.Push(c, x.now))

@@ -83,7 +83,7 @@ func (x *script) hear(h wire.Header, payload []byte) {
 	x.t.Helper()
 	h.Job = testJob
 	if h.Kind == wire.Welcome && h.Code == wire.OK && h.Text == "" {
-		h.Text = plan.Own().String()
+		h.Text = protocol.OwnVersions().String()
 	}
 	released := 0
 	outs := x.s.Handle(wire.NewMessage(h, slices.Clone(payload), func() { released++ }), x.now)
@@ -248,7 +248,7 @@ func TestJoinFails(t *testing.T) {
 		t.Errorf("forbidden: %v", err)
 	}
 	x = newScript(t, nil)
-	older := plan.Own()
+	older := protocol.OwnVersions()
 	older.Numerics--
 	x.tick(0)
 	x.hear(wire.Header{Kind: wire.Welcome, Worker: "me", Seq: 77, Incarnation: 1, Text: older.String()}, nil)

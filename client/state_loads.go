@@ -172,10 +172,6 @@ func (rs *rankSet) handleState(m *wire.Message) {
 	default:
 		rs.endLoad(k, slices.Clone(m.Tail), refusal)
 	}
-	// A server of an earlier release answers a request for the body with the head.
-	if k.part = wire.StateBody; wire.BodyLenOf(&m.Header).Bytes == 0 && rs.awaits(k, m) {
-		rs.endLoad(k, nil, refusal)
-	}
 }
 
 // beginTransfer starts to fetch the offered part k, unless it exceeds the memory budget.

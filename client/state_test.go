@@ -31,17 +31,16 @@ func TestStateAsBefore(t *testing.T) {
 }
 
 // withStates returns a worker that has taken step 0 of rank 0, on servers with the given abilities.
-func withStates(t *testing.T, begin ledger.Decision) *script {
+func withStates(t *testing.T) *script {
 	t.Helper()
 	x := newScript(t, func(p *plan.Worker) {
-		p.RankState, p.FirstCoordinator = true, "ps-first"
+		p.RankState = true
 		p.States = protocol.StateBudget{Total: 8 << 20, Room: 6 << 20, Copies: 3}
 	})
 	x.tick(0)
 	x.hear(wire.Header{Kind: wire.Welcome, Worker: "me", Seq: 77, Incarnation: 5}, nil)
 	x.view(0)
-	begin.Kind, begin.Timeline, begin.Epochs = ledger.Begin, 1, []uint64{10, 11, 12}
-	x.decide(begin)
+	x.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{10, 11, 12}})
 	x.here(0)
 	x.give(0, all()...)
 	x.take()
@@ -54,24 +53,8 @@ func (x *script) pushState(head, body []byte) error {
 	return err
 }
 
-var newServers = ledger.Decision{Abilities: ledger.AllAbilities()}
-
-func TestLargeStateNamesTheOlderServer(t *testing.T) {
-	for server, begin := range map[string]ledger.Decision{"ps-2": {Abilities: ledger.Previews, Oldest: "ps-2"}, "ps-first": {}} {
-		x := withStates(t, begin)
-		for _, err := range []error{x.pushState(make([]byte, 1<<20+1), nil), x.pushState(nil, []byte("body"))} {
-			if !errors.Is(err, wire.ErrTooLarge) || !errors.Is(err, ErrOlderServer) || !strings.Contains(err.Error(), "server "+server+" runs an earlier release: upgrade it") {
-				t.Errorf("got %v", err)
-			}
-		}
-		if err := x.pushState(make([]byte, 1<<20), nil); err != nil || len(x.said(wire.State)) != 1 || len(x.said(wire.OfferState)) != 0 {
-			t.Errorf("a state of 1 MiB: %v", err)
-		}
-	}
-}
-
 func TestStateOverTheBudgetHaltsTheJob(t *testing.T) {
-	x := withStates(t, newServers)
+	x := withStates(t)
 	err := x.pushState(make([]byte, 1<<20), make([]byte, 2<<20))
 	const want = "rank 0, step 0: its state of 3.0 MiB is too large: one server keeps up to 3 states"
 	if !errors.Is(err, ErrHalted) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "raise memory_budget to 10MiB") {
@@ -83,7 +66,7 @@ func TestStateOverTheBudgetHaltsTheJob(t *testing.T) {
 }
 
 func TestStateThatChangesInFlight(t *testing.T) {
-	x, body := withStates(t, newServers), []byte("body")
+	x, body := withStates(t), []byte("body")
 	if err := x.pushState(nil, body); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +103,7 @@ func (x *script) answerPiece(request wire.Header, v pieces.Value) {
 }
 
 func TestOfferOverTheBudgetIsNotFetched(t *testing.T) {
-	x := withStates(t, newServers)
+	x := withStates(t)
 	x.load(wire.StateHead)
 	x.offerState(pieces.Ref{Len: math.MaxUint64})
 	if _, ok, err := x.s.Loaded(0, 3); !ok || !errors.Is(err, wire.ErrTooLarge) || len(x.said(wire.AskStatePiece)) > 0 {
@@ -128,25 +111,8 @@ func TestOfferOverTheBudgetIsNotFetched(t *testing.T) {
 	}
 }
 
-// A server of an earlier release answers every request with the head.
-func TestBodyFromAnOlderServerIsEmpty(t *testing.T) {
-	x := withStates(t, ledger.Decision{})
-	x.load(wire.StateBody)
-	head := wire.Header{Kind: wire.State, Step: 3, CRC: wire.Checksum([]byte("head"))}
-	withBody := head
-	wire.BodyLen{Bytes: 7}.Put(&withBody)
-	x.fromShard(0, withBody, []byte("head"))
-	if _, ok, _ := x.s.LoadedBody(0, 3); ok {
-		t.Error("a late answer about the head has replaced the body")
-	}
-	x.fromShard(0, head, []byte("head"))
-	if body, ok, err := x.s.LoadedBody(0, 3); !ok || err != nil || len(body) > 0 {
-		t.Errorf("got %q, %v, %v", body, ok, err)
-	}
-}
-
 func TestLoadFollowsAChangedState(t *testing.T) {
-	x := withStates(t, newServers)
+	x := withStates(t)
 	old, now := pieces.NewValue(bytes.Repeat([]byte("a"), 2<<20)), pieces.NewValue(bytes.Repeat([]byte("b"), 2<<20))
 	x.load(wire.StateHead)
 	x.said(wire.AskState)
@@ -168,7 +134,7 @@ func TestLoadFollowsAChangedState(t *testing.T) {
 
 // The time limit of LoadState counts from the last piece.
 func TestLoadOverASlowLink(t *testing.T) {
-	x, v := withStates(t, newServers), pieces.NewValue(make([]byte, 2<<20))
+	x, v := withStates(t), pieces.NewValue(make([]byte, 2<<20))
 	wait := stateWait{key: stateKey{0, 3, wire.StateHead}}
 	poll := func(d time.Duration) error {
 		x.now += d
@@ -200,7 +166,7 @@ func TestLoadOverASlowLink(t *testing.T) {
 // The refusal of a request that left before a failover or a rollback does not end the load.
 func TestLoadOutlastsAnOutdatedRequest(t *testing.T) {
 	for _, code := range []wire.Code{wire.ErrStaleEpoch, wire.ErrStaleTimeline} {
-		x := withStates(t, newServers)
+		x := withStates(t)
 		x.load(wire.StateHead)
 		x.fromShard(0, wire.Header{Kind: wire.State, Step: 3, Code: code}, nil)
 		x.fromShard(0, wire.Header{Kind: wire.State, Step: 3, CRC: wire.Checksum([]byte("head"))}, []byte("head"))
@@ -213,7 +179,7 @@ func TestLoadOutlastsAnOutdatedRequest(t *testing.T) {
 // A worker stands still while it loads a state, and another worker advances the rank. The state is gone then. Whatever
 // the application computes without it must not be sent, even if the rank has returned.
 func TestStateOfARankThatLeftAndReturned(t *testing.T) {
-	x := withStates(t, newServers)
+	x := withStates(t)
 	x.s.LoadState(0, 0, x.now)
 	x.view()
 	x.view(0)
@@ -237,7 +203,7 @@ func TestStateOfARankThatLeftAndReturned(t *testing.T) {
 // A caller asks for a state that does not exist yet, as after a rollback, and abandons the request. When it needs that
 // state for later work, the old refusal must not answer.
 func TestAbandonedRefusalIsForgotten(t *testing.T) {
-	x := withStates(t, newServers)
+	x := withStates(t)
 	x.s.LoadState(0, 1, x.now)
 	x.fromShard(0, wire.Header{Kind: wire.State, Step: 1, Code: wire.ErrGone}, nil)
 	x.take()

@@ -70,7 +70,7 @@ func (r *rig) assign(first int) {
 
 // begin starts a timeline on new shards, from the checkpoint at step.
 func (r *rig) begin(shards int, step uint64) {
-	d := ledger.Decision{Kind: ledger.Begin, Timeline: r.led.Timeline + 1, Step: step, Abilities: ledger.AllAbilities()}
+	d := ledger.Decision{Kind: ledger.Begin, Timeline: r.led.Timeline + 1, Step: step}
 	if step > 0 {
 		d.CutTimeline = r.led.Timeline
 	}

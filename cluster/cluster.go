@@ -78,7 +78,7 @@ func RestoreOutdated(ctx context.Context, a authority.Authority, name string, fo
 	ask := func(_ context.Context, server, what string, req []byte, out any) error {
 		return nodes[server].Answer(what, req, out)
 	}
-	all, err := admin.PlanRestoreFrom(ctx, ask, a, servers, name)
+	all, err := admin.PlanRestore(ctx, ask, a, servers, name)
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}

@@ -123,7 +123,7 @@ func Answer(nc *nats.Conn, header func(key string) string, data []byte, respond 
 		return respond(data)
 	}
 	if header(joins) == "" {
-		return fmt.Errorf("the answer has %d bytes, and the broker takes %d in one message (max_payload): ask with a newer version", len(data), most)
+		return fmt.Errorf("the answer has %d bytes, and the broker takes %d in one message (max_payload): ask with a tributary command", len(data), most)
 	}
 	return new(splitter).send(data, most, respond)
 }

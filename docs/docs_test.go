@@ -250,35 +250,3 @@ func TestRules(t *testing.T) {
 		}
 	}
 }
-
-// Every package that another module can import stays compatible. No package comment may say otherwise, and
-// the pages name the release and the exceptions that .ci/api uses.
-func TestPublicPackages(t *testing.T) {
-	m := regexp.MustCompile(`(?s)\nrelease=(\w+)\n.*\nprivate='([^']+)'`).FindStringSubmatch(read(t, "../.ci/api"))
-	if m == nil {
-		t.Fatal(".ci/api does not set release and private")
-	}
-	mustHave(t, "internals/older-releases.md", " | "+m[1]+" |")
-	private := regexp.MustCompile(`^(` + m[2] + `)$|(^|/)internal(/|$)`)
-	for path := range imports(t) {
-		if private.MatchString(path) {
-			if top, _, _ := strings.Cut(path, "/"); !strings.Contains(path, "internal") && !strings.Contains(read(t, "compatibility.md"), "`"+top+"`") {
-				mustHave(t, "compatibility.md", "`"+path+"`")
-			}
-			continue
-		}
-		names, err := filepath.Glob("../" + path + "/*.go")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.PackageClauseOnly|parser.ParseComments)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if strings.Contains(strings.Join(strings.Fields(f.Doc.Text()), " "), "API may change") {
-				t.Errorf("%s says that its API may change, but the package stays compatible with %s", name, m[1])
-			}
-		}
-	}
-}

@@ -4,23 +4,27 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"tributary/comm/broker"
-	"tributary/internal/tier"
 )
 
-// movesCheckpoints starts a server of each given program. The program client uploads a job, whose files the servers copy
-// from each other. It then reads the model and a backup, and returns the model.
-func (r *rig) movesCheckpoints(client string, servers [2]string, flags ...string) []byte {
+// The servers copy an uploaded job's files from each other, and commands read its model and a backup, although the
+// broker takes only short messages.
+func TestCheckpointsFitShortMessages(t *testing.T) {
+	t.Parallel()
+	b, err := broker.Start(broker.Options{StoreDir: t.TempDir(), MaxPayload: 512 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { closed(t, b.Close()) })
 	const n = 1_500_000
-	t, names := r.t, []string{"ps-1", "ps-2"}
+	r := &rig{t: t, dir: t.TempDir(), url: b.URL()}
 	path := func(name string) string { return filepath.Join(r.dir, name) }
-	run := func(args ...string) { start(t, args[0], client, append(args, "--nats", r.url)...).succeeds() }
-	for i, name := range names {
+	run := func(args ...string) { start(t, args[0], "ps", append(args, "--nats", r.url)...).succeeds() }
+	for _, name := range []string{"ps-1", "ps-2"} {
 		args := []string{"serve", "--nats", r.url, "--name", name, "--dir", path(name), "--lease-ttl", "1m"}
-		start(t, name, servers[i], append(args, flags...)...).says("is up", patience)
+		start(t, name, "ps", append(args, "--direct=off")...).says("is up", patience)
 	}
 	writeFirst(t, path("first.safetensors"), n)
 	run("submit", write(t, vectorJob("large", n)), "--set", "model.init="+path("first.safetensors"), "--set", "timeouts.worker=1m")
@@ -40,41 +44,5 @@ func (r *rig) movesCheckpoints(client string, servers [2]string, flags ...string
 		if file, err := os.ReadFile(name); err != nil || !bytes.Contains(backup, file) {
 			t.Errorf("the backup differs from %s: %v", name, err)
 		}
-	}
-	model, err := os.ReadFile(path("model.safetensors"))
-	closed(t, err)
-	return model[len(model)-4*n:]
-}
-
-func TestCheckpointsFitShortMessages(t *testing.T) {
-	t.Parallel()
-	b, err := broker.Start(broker.Options{StoreDir: t.TempDir(), MaxPayload: 512 << 10})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { closed(t, b.Close()) })
-	r := &rig{t: t, dir: t.TempDir(), url: b.URL()}
-	r.movesCheckpoints("ps", [2]string{"ps", "ps"}, "--direct=off")
-}
-
-// TestCheckpointsOfMixedReleases runs a server of 0.8.0 beside today's, with the commands of both releases.
-func TestCheckpointsOfMixedReleases(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	old := buildRelease(t, "771b73d2", "ps")
-	var models [][]byte
-	for _, client := range []string{old, "ps"} {
-		for _, flags := range [][]string{nil, {"--direct=off"}} {
-			servers := [2]string{old, "ps"}
-			if flags != nil { // Commands read from the first server.
-				slices.Reverse(servers[:])
-			}
-			r := &rig{t: t, dir: t.TempDir(), port: "0", procs: map[string]*proc{}}
-			r.startBroker()
-			models = append(models, r.movesCheckpoints(client, servers, flags...))
-		}
-	}
-	if len(slices.CompactFunc(models, bytes.Equal)) != 1 {
-		t.Error("the models differ")
 	}
 }

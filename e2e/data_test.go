@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"tributary/measure"
 )
 
 // passengers is a table as people have them, with words, gaps and names, and its
@@ -46,7 +48,7 @@ func TestOwnData(t *testing.T) {
 	if !strings.Contains(out, "300 rows, 5 features; Survived is one of 2 classes: false (") {
 		t.Errorf("ps up does not say what it reads:\n%s", out)
 	}
-	var summary struct{ Accuracy float64 }
+	var summary struct{ Measures []measure.Value }
 	b, err := os.ReadFile(filepath.Join(dir, "summary.json"))
 	if err == nil {
 		err = json.Unmarshal(b, &summary)
@@ -64,7 +66,7 @@ func TestOwnData(t *testing.T) {
 	})
 	rows := writeText(t, header+"\n"+strings.Join(test, "\n"))
 	out = start(t, "predict", "ps", "predict", filepath.Join(dir, "model.safetensors"), rows).succeeds()
-	if want := fmt.Sprintf("accuracy %.2f %% (", 100*summary.Accuracy); !strings.Contains(out, want) || strings.Count(out, "\n") != len(test)+2 {
+	if want := fmt.Sprintf("accuracy %.2f %% (", 100*summary.Measures[0].Value); !strings.Contains(out, want) || strings.Count(out, "\n") != len(test)+2 {
 		t.Errorf("ps predict gives other than %q for %d rows:\n%s", want, len(test), out)
 	}
 

@@ -193,29 +193,6 @@ func TestFailover(t *testing.T) {
 	k.endsLikeUp()
 }
 
-// TestHandoverWithAnOldWorker has a worker of 0.7.0, which refuses the decision and catches up from the record.
-func TestHandoverWithAnOldWorker(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	old := buildRelease(t, "745b15da", "worker")
-	r := &rig{t: t, dir: t.TempDir(), port: "0", spec: backedJob(t), procs: map[string]*proc{}}
-	r.startBroker()
-	restart := func(name string) { r.server(name) }
-	for i := range r.spec.Servers {
-		restart(fmt.Sprint("ps-", i+1))
-	}
-	r.submit()
-	r.procs["w1"] = start(t, "w1", old, "run", "--nats", r.url, "--name", "w1", "--job", r.spec.Name, "--direct", "tcp")
-	r.worker("w2")
-	first := r.protected()
-	last := r.survives("ps-2", syscall.SIGKILL, restart)
-	if sameWorkers(t, first, last); last.Handovers == 0 || last.Timeline != first.Timeline {
-		t.Errorf("the repair was no handover: %+v", last)
-	}
-	r.spec.Replicas, r.spec.Timeouts.Failover = 0, 0
-	r.endsUndisturbed()
-}
-
 // TestFailoverOfEveryJob gives each server of each kind of job SIGKILL and SIGSTOP in turn, over each kind of connection.
 func TestFailoverOfEveryJob(t *testing.T) {
 	tier.Long(t)

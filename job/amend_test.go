@@ -102,7 +102,7 @@ func TestLaterExpiryOfOlderTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.StartAges(s, 70); r.Amendment.ExpireFrom["user"] != 70 || r.format() != rowsFormat {
-		t.Errorf("ages count from %v, in format %d", r.Amendment.ExpireFrom, r.format())
+	if r.StartAges(s, 70); r.Amendment.ExpireFrom["user"] != 70 {
+		t.Errorf("ages count from %v", r.Amendment.ExpireFrom)
 	}
 }

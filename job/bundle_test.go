@@ -36,15 +36,3 @@ func TestBundle(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyBundlesNeedTheirFormat(t *testing.T) {
-	s := Default()
-	for size, readable := range []bool{true, true, false} {
-		if s.Bundle = size; s.ReadableBy(bundleFormat-1) != readable {
-			t.Errorf("bundle %d: readable by an earlier server: want %v", size, readable)
-		}
-	}
-	if s.Encoding.Push = BF16; s.ReadableBy(bundleFormat) {
-		t.Error("an earlier server gets bundles in bf16")
-	}
-}

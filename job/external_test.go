@@ -47,13 +47,6 @@ func TestExternalRefuses(t *testing.T) {
 	}
 }
 
-// A server of 0.5.0 must be told to upgrade, because it does not know the rule.
-func TestExternalNeedsANewerServer(t *testing.T) {
-	if s := externalJob(); s.ReadableBy(ninthFormat) || !s.ReadableBy(MaxFormat()) {
-		t.Errorf("the job has format %d", s.format())
-	}
-}
-
 func TestExternalAccepts(t *testing.T) {
 	s := externalJob()
 	s.Replicas, s.Bundle, s.OnLoss = 2, 2, Wait

@@ -36,18 +36,5 @@ func TestWhichJobsTakeNative(t *testing.T) {
 		if err := s.Validate(); (err == nil) != (why == "") || err != nil && !strings.Contains(err.Error(), why) {
 			t.Errorf("got %v, want %q", err, why)
 		}
-		if s.ReadableBy(countsFormat) {
-			t.Error("an earlier server gets the job")
-		}
-	}
-}
-
-func TestAmendedRoundingNeedsTheNewFormat(t *testing.T) {
-	for format, rounds := range map[int]bool{nativeFormat: true, standardFormat: false} {
-		rec := &Record{Format: format, Spec: Default()}
-		rec.Spec.RoundAggregate = rounds
-		if rec.ReadableBy(nativeFormat) {
-			t.Errorf("a server of 0.8.0 gets a record of format %d whose round_aggregate has become %t", format, rounds)
-		}
 	}
 }

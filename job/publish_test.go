@@ -18,16 +18,10 @@ func TestPublish(t *testing.T) {
 	} {
 		s := Default()
 		s.Model, s.Data = Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{64}}}}, Data{Name: "none"}
-		if !s.ReadableBy(NewestFormat) {
-			t.Fatal("a job without publish needs newer servers")
-		}
 		s.Publish = true
 		change(s)
 		if err := s.Validate(); (err == nil) != (why == "") || err != nil && !strings.Contains(err.Error(), why) {
 			t.Errorf("got %v, want %q", err, why)
-		}
-		if s.ReadableBy(NewestFormat) {
-			t.Error("a server that does not know publish would run the job")
 		}
 	}
 }

@@ -215,11 +215,6 @@ func (s *State) catchUpFailovers(to *State, act func(*Decision)) {
 	act(&Decision{Kind: Failover, Timeline: to.Timeline, Step: to.LastFailover.Step, Epochs: to.Epochs, Placement: to.Placement, Failure: &to.LastFailover.Failure})
 }
 
-// mentionsBackups reports whether the record has a field that a program without backups would skip.
-func (r *Record) mentionsBackups() bool {
-	return r.Backups != nil || r.Failovers > 0 || r.Last != nil && r.Last.Backups != nil
-}
-
 // BackupBytes returns the most bytes that backups add to the size that [Most] reports. The latest decision may then be
 // a Failover, which repeats the placement and the epochs.
 func BackupBytes(shards int) int {

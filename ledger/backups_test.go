@@ -100,17 +100,6 @@ func TestInvalidFailovers(t *testing.T) {
 	}
 }
 
-// Only a record that mentions backups has the format that earlier programs refuse.
-func TestRecordFormatOfBackups(t *testing.T) {
-	plain := Sum(State{}, []*Decision{begun(1, 1, "a"), {N: 2, Kind: Finish}}).Encode()
-	if text := string(plain); !strings.HasPrefix(text, `{"record":1,`) || strings.Contains(text, "backup") || strings.Contains(text, "fail") {
-		t.Errorf("without backups: %s", text)
-	}
-	if text := string((&Record{State: replicated()}).Encode()); !strings.HasPrefix(text, `{"record":2,`) {
-		t.Errorf("with backups: %s", text)
-	}
-}
-
 // No failover that a reader accepts puts both replicas of a shard on one node or adds a server.
 func FuzzFailover(f *testing.F) {
 	s := replicated()

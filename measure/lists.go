@@ -7,8 +7,7 @@ import (
 	"slices"
 )
 
-// shapePrefix precedes a table's name in the key of its row shape. Earlier releases skip such a key, because it is not
-// printable.
+// shapePrefix precedes a table's name in the key of its row shape. No metric's name can have it.
 const shapePrefix = "\t"
 
 // encodedList returns the entries that [Answer.Text] writes for one list.
@@ -57,7 +56,7 @@ func addLists(sums, lists map[string][]float64) map[string][]float64 {
 }
 
 // UnequalTables returns the sorted names of the lists whose rows differ in shape between the answers, so that their sum
-// would add unrelated cells. A flat list fits a table of the same size, because earlier releases send no shapes.
+// would add unrelated cells.
 func UnequalTables(answers []Answer) []string {
 	answers = slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a.Check() != nil })
 	tables := map[string]Answer{}
@@ -72,10 +71,7 @@ func UnequalTables(answers []Answer) []string {
 	for _, a := range answers {
 		for name, list := range a.Lists {
 			table, ok := tables[name]
-			if !ok || len(list) == 0 || slices.Equal(a.RowShapes[name], table.RowShapes[name]) {
-				continue
-			}
-			if len(a.RowShapes[name]) > 0 || len(list) != len(table.Lists[name]) {
+			if ok && len(list) > 0 && !slices.Equal(a.RowShapes[name], table.RowShapes[name]) {
 				unequal[name] = true
 			}
 		}

@@ -40,7 +40,7 @@ func TestTablesAreSummedOnlyWithEqualRows(t *testing.T) {
 		"equal tables":           {sent(4, 2), sent(4, 2), []float64{2, 2, 2, 2}},
 		"fewer rows":             {sent(2, 2), sent(4, 2), []float64{2, 2, 1, 1}},
 		"an empty list":          {sent(0), sent(2, 2), []float64{1, 1}},
-		"an earlier release":     {sent(4), sent(4, 2), []float64{2, 2, 2, 2}},
+		"a flat list":            {sent(4), sent(4, 2), nil},
 		"shorter rows":           {sent(4, 2), sent(9, 3), nil},
 		"transposed rows":        {sent(6, 2, 3), sent(6, 3, 2), nil},
 		"a list of another size": {sent(4), sent(9, 3), nil},

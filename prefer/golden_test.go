@@ -184,7 +184,6 @@ var functions = map[string]func(c *golden.Case){
 		loss, grad := a.Loss(flat(c.Inputs["offset"]))
 		same(c, c.Expect, "value", loss)
 		same(c, c.Expect.Of("grad"), "offset", grad...)
-		same(c, c.Expect, "mismatch", a.Mismatch(0, 1))
 	},
 	"difficulty_prior": func(c *golden.Case) {
 		var shares, kept []float64

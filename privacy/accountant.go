@@ -131,13 +131,8 @@ func (c *Accountant) Rounds(epsilon, delta float64) uint64 {
 	return uint64(sort.Search(maxRounds, func(n int) bool { return c.Epsilon(uint64(n)+1, delta) > epsilon }))
 }
 
-// Calibrate returns the smallest noise multiplier, to four decimals, with which the rounds spend at most epsilon at
-// delta. If even [MaxNoise] is too little, it returns that value and false.
-func Calibrate(rate float64, rounds uint64, epsilon, delta float64) (noise float64, ok bool) {
-	return calibrate(rate, rounds, epsilon, delta, orders)
-}
-
-// calibrate is like [Calibrate] for a prefix of the orders.
+// calibrate returns the smallest noise multiplier, to four decimals, with which the rounds spend at most epsilon at
+// delta, judged by the given orders. If even [MaxNoise] is too little, it returns that value and false.
 func calibrate(rate float64, rounds uint64, epsilon, delta float64, orders []float64) (noise float64, ok bool) {
 	const unit = 10_000
 	const least, most = int(MinNoise * unit), int(MaxNoise * unit)

@@ -11,9 +11,5 @@ const (
 	Broadcast = 2 // the worker expects the parameters in a broadcast
 )
 
-// TakesPrefixes, as the Count of a Here message, says that the shard accepts the first chunks of a contribution before
-// its loss and its unused tensors are known. Shards of earlier releases send 0. [wire.Abilities] reads and writes it.
-const TakesPrefixes = 1
-
 // PreviewAfter is the number of consecutive unclipped steps after which shards send previews.
 const PreviewAfter = 3

@@ -12,10 +12,9 @@ func TestVersions(t *testing.T) {
 	if got := ReadVersions(own.String()); got != own {
 		t.Errorf("%v reads as %v", own, got)
 	}
-	// What programs said that had no versions: their lease, and nothing in Join.
 	for _, text := range []string{"{}", "", "rubbish", `{"wire":"x"}`} {
-		if got := ReadVersions(text); got != silent {
-			t.Errorf("%q reads as %v, want %v", text, got, silent)
+		if got := ReadVersions(text); got != (ProgramVersions{}) {
+			t.Errorf("%q reads as %v", text, got)
 		}
 	}
 	newer := own
@@ -41,15 +40,9 @@ func TestVersionsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := OwnVersions()
-	for name, v := range map[string][2]int{"wire": {own.Wire, silent.Wire}, "numerics": {own.Numerics, silent.Numerics}, "federated": {own.Federated, silent.Federated}} {
-		row := ""
-		for line := range strings.Lines(string(page)) {
-			if row == "" && strings.HasPrefix(line, "| `"+name+"` | ") {
-				row = line
-			}
-		}
-		if !strings.HasPrefix(row, fmt.Sprintf("| `%s` | %d | ", name, v[0])) || !strings.HasSuffix(row, fmt.Sprintf(" | %d |\n", v[1])) {
-			t.Errorf("docs/internals/protocol.md has the row %q for versions %v", row, v)
+	for name, v := range map[string]int{"wire": own.Wire, "numerics": own.Numerics, "federated": own.Federated} {
+		if row := fmt.Sprintf("| `%s` | %d | ", name, v); !strings.Contains(string(page), row) {
+			t.Errorf("docs/internals/protocol.md lacks the row %q", row)
 		}
 	}
 }

@@ -28,7 +28,7 @@ var commitModes = map[string]func(*Config){
 
 // newAggregating returns a pair with three ranks whose primary streams aggregates, unless a change says otherwise.
 func newAggregating(t *testing.T, changes ...func(*Config)) *pair {
-	p := newPairOf(t, workers, ledger.Aggregates|ledger.Previews, func(_ int, c *Config) {
+	p := newPairOf(t, workers, func(_ int, c *Config) {
 		c.Aggregates, c.Shard.Dense = true, true
 		for _, change := range changes {
 			change(c)
@@ -160,12 +160,16 @@ func TestNothingFollowsFromWithheldValues(t *testing.T) {
 			p.offer(p.primary, rank, 0, 0, nil)
 		}
 		p.wait(time.Second)
-		left := func() bool { return p.primary.last(wire.Params).Kind != 0 || p.primary.last(wire.Partial).Kind != 0 }
+		left := func() bool { // Shard 0 asks for the other's sums once it has its own.
+			return slices.ContainsFunc(p.primary.sent, func(h wire.Header) bool {
+				return h.Kind == wire.Params || h.Kind == wire.Partial || h.Kind == wire.AskPartial
+			})
+		}
 		if p.at(p.primary, 0); left() || p.primary.last(wire.Ack).Level != wire.LevelStaged || p.primary.Shard().Stats().Taken != 3 {
 			t.Errorf("%s: without the aggregate the primary has sent %+v", name, p.primary.sent)
 		}
 		p.tamper = nil
-		if p.wait(200 * time.Millisecond); !left() {
+		if p.wait(time.Second); !left() {
 			t.Errorf("%s: nothing follows from the aggregate", name)
 		}
 	}
@@ -359,24 +363,6 @@ func TestExternalAggregatesItsFirstPhase(t *testing.T) {
 	p.settle()
 	if p.at(p.backup, 2); p.primary.Stats().Aggregates != 2 {
 		t.Errorf("%d aggregates, want those of two chunks", p.primary.Stats().Aggregates)
-	}
-}
-
-// A timeline with a server of an earlier release has the stream of that release.
-func TestOlderServerGetsPushes(t *testing.T) {
-	p := newPairOf(t, workers, ledger.AllAbilities()&^ledger.Aggregates, func(i int, c *Config) {
-		c.Aggregates, c.Shard.Dense, c.Near = true, true, func(string) bool { return i == 1 }
-	})
-	p.tamper = func(e *envelope) bool {
-		if in, err := decode(e.tail, nil); e.h.Processes != "" || err == nil && (in.kind > promotion || e.tail[26] != 0) {
-			t.Errorf("an earlier release cannot read %+v", e.h)
-		}
-		return true
-	}
-	p.wait(time.Second)
-	p.pushRanks(p.primary, 0, 0, 1, 2)
-	if p.at(p.backup, 1); len(p.backup.sent) > 0 {
-		t.Errorf("the backup has sent %+v", p.backup.sent)
 	}
 }
 

@@ -59,18 +59,18 @@ func must[T any](x T, err error) T {
 
 // newPair starts both replicas. change, if not nil, edits the configuration of the primary (i is 0) and of the backup.
 func newPair(t *testing.T, change func(i int, c *Config)) *pair {
-	return newPairOf(t, []string{"w"}, 0, change)
+	return newPairOf(t, []string{"w"}, change)
 }
 
-// newPairOf is like newPair for a job with a rank for each worker, on servers with the given abilities.
-func newPairOf(t *testing.T, workers []string, abilities ledger.Abilities, change func(i int, c *Config)) *pair {
+// newPairOf is like newPair for a job with a rank for each worker.
+func newPairOf(t *testing.T, workers []string, change func(i int, c *Config)) *pair {
 	p := &pair{t: t, now: time.Second}
 	var ranks []ledger.Member
 	for _, w := range workers {
 		ranks = append(ranks, ledger.Member{Worker: w, Incarnation: 1})
 	}
 	p.decide(&ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks})
-	p.decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{2}, Placement: ledger.PlaceWithBackups(servers[:1], servers[1:]), Abilities: abilities})
+	p.decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{2}, Placement: ledger.PlaceWithBackups(servers[:1], servers[1:])})
 	lay := must(layout.New([]layout.Tensor{{Name: "w", Shape: []int{2 * chunkLen}}}, chunkLen))
 	var sides [2]*side
 	for i := range sides {

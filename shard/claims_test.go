@@ -174,7 +174,7 @@ func TestStopBeforeTheDeferredState(t *testing.T) {
 	s.decide(ledger.Decision{Kind: ledger.Stop, Step: 2, InPlace: true})
 	s.tick(time.Second)
 	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 2})
-	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Step: 2, CutTimeline: 1, Epochs: s.epochs(), Abilities: ledger.AllAbilities()})
+	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Step: 2, CutTimeline: 1, Epochs: s.epochs()})
 	if lo, hi := s.shards[0].Versions(); lo != 2 || hi != 3 || s.shards[0].needs(0) != 2 {
 		t.Errorf("the chunks are at %d to %d, and the shard needs step %d", lo, hi, s.shards[0].needs(0))
 	}

@@ -37,7 +37,7 @@ func TestStopBetweenThePhasesOfExternal(t *testing.T) {
 	s.decide(ledger.Decision{Kind: ledger.Stop, Step: 3, InPlace: true})
 	s.tick(time.Second)
 	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 3})
-	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Step: 3, CutTimeline: 1, Epochs: s.epochs(), Abilities: ledger.AllAbilities()})
+	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Step: 3, CutTimeline: 1, Epochs: s.epochs()})
 	for step := uint64(2); step <= 4; step++ {
 		s.holdsLarge(largeStateOf(0, step))
 	}

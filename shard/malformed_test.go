@@ -222,5 +222,5 @@ func rubbishDecision(t *rapid.T, s *story, sh *Shard) *ledger.Decision {
 
 // sumsOf is the shard's reduction, or an idle one.
 func sumsOf(sh *Shard) *reduction {
-	return cmp.Or(sh.sums, &reduction{core: sh.core, routes: newRouting(&sh.cfg, true)})
+	return cmp.Or(sh.sums, &reduction{core: sh.core, routes: newRouting(&sh.cfg)})
 }

@@ -63,9 +63,6 @@ func TestModelsOfTheOtherScalingAreConverted(t *testing.T) {
 
 			task = next("distill={kind: mlp, hidden: [9]}", "distill.teacher="+file)
 			wantScores(t, "distill.teacher", testScores(task, saved.model, must(newTeacher(task)).params, 2), want)
-			if must(task.Record()).ReadableBy(12) {
-				t.Error("release 0.8.0 would use the teacher without converting it")
-			}
 
 			task = next("model.adapters.rank=1", "model.adapters.from="+file)
 			rec := must(task.Record())

@@ -120,8 +120,4 @@ func TestRegressionRefusesWhatNeedsClasses(t *testing.T) {
 	}
 	_, err := NewTask(with("data.reading=6", "data.label=a", "federated={}", "privacy={epsilon: 3, clip: 1}"))
 	wantProblem(t, err, "data.schema", "only from a public schema")
-	task, _ := trainAndMeasure(t, with("data.reading=6", "data.label=a", "steps=2"))
-	if rec, err := task.Record(); err != nil || rec.ReadableBy(12) {
-		t.Errorf("release 0.8.0 would run a regression: %v", err)
-	}
 }

@@ -12,9 +12,10 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/protocol"
 )
 
-// A job gets backups, at submission or by an amendment, only if two servers know them and have the memory.
+// A job gets backups, at submission or by an amendment, only if two servers have the memory.
 func TestBackupsAreRefused(t *testing.T) {
 	spec := job.Default()
 	spec.Model, spec.Data.Name = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{50e6}}}}, "none"
@@ -25,7 +26,7 @@ func TestBackupsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	need, _ := pipe.Processes()
-	current := func(memory int64) string { return fmt.Sprintf(`,"format":%d,"memory":%d`, job.MaxFormat(), memory) }
+	current := func(memory int64) string { return fmt.Sprintf(`,"memory":%d`, memory) }
 	for _, c := range []struct {
 		leases []string
 		err    error
@@ -33,13 +34,12 @@ func TestBackupsAreRefused(t *testing.T) {
 	}{
 		{[]string{current(0)}, admin.ErrTooFewNodes, "with `replicas: 2` it wants 2, 1 are alive (ps-1)"},
 		{[]string{current(need), current(need - 1)}, admin.ErrMemory, "with its backups the job takes about " + plan.Rounded(need) + " on a server, and ps-2 has"},
-		{[]string{current(0), ""}, admin.ErrVersion, "the program on ps-2"},
 		{[]string{current(need), current(need)}, nil, "<nil>"},
 	} {
 		for _, how := range []string{"submit", "amend", "restart"} {
 			a := authority.NewMemory(nil)
 			for i, fields := range c.leases {
-				if _, err := a.Lease(t.Context(), fmt.Sprint("node.ps-", i+1), []byte(strings.TrimSuffix(plan.Own().String(), "}")+fields+"}"), time.Minute); err != nil {
+				if _, err := a.Lease(t.Context(), fmt.Sprint("node.ps-", i+1), []byte(strings.TrimSuffix(protocol.OwnVersions().String(), "}")+fields+"}"), time.Minute); err != nil {
 					t.Fatal(err)
 				}
 			}

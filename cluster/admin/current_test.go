@@ -7,7 +7,6 @@ import (
 	"tributary/cluster/node/metrics"
 	"tributary/job"
 	"tributary/protocol"
-	"tributary/watch"
 )
 
 // A script that trusted such a status took a stopped job for a new one, and changed it without resuming it.
@@ -18,7 +17,7 @@ func TestStartingCoordinatorIsNotCurrent(t *testing.T) {
 	if IsCurrent(&s, rec) {
 		t.Error("the status of a coordinator that has read no decisions counts as current")
 	}
-	if s.Shards = make([]watch.Shard, 1); !IsCurrent(&s, rec) {
-		t.Error("the status of a new job under an earlier release does not count as current")
+	if s.Amendments = new(0); !IsCurrent(&s, rec) {
+		t.Error("the status of a coordinator that runs the job does not count as current")
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/nats-io/nats.go"
-
 	"tributary/cluster/authority"
 	"tributary/cluster/internal/store"
 	"tributary/cluster/restore"
@@ -28,21 +26,13 @@ type Restoration struct {
 	Err     error
 }
 
-// PlanRestore asks all live servers for the jobs that the store lacks. It returns a restoration plan for each job,
-// sorted by name, and the servers that it asked. It changes nothing.
-func PlanRestore(ctx context.Context, nc *nats.Conn, a authority.Authority) (all []Restoration, servers []string, err error) {
-	if servers, err = Nodes(ctx, a); err == nil {
-		all, err = PlanRestoreFrom(ctx, NATSRequester(nc), a, servers)
-	}
-	return all, servers, err
-}
-
-// PlanRestoreFrom is [PlanRestore] with the given servers, for the named jobs or, without names, for all.
-func PlanRestoreFrom(ctx context.Context, ask Requester, a authority.Authority, servers []string, jobs ...string) (all []Restoration, err error) {
+// PlanRestore asks the servers for the named jobs that the store lacks or, without names, for all of them. It returns a
+// restoration plan for each job, sorted by name. It changes nothing.
+func PlanRestore(ctx context.Context, ask Requester, a authority.Authority, servers []string, jobs ...string) (all []Restoration, err error) {
 	orphans := map[string][]Orphan{}
 	for _, node := range slices.Sorted(slices.Values(servers)) {
 		if err := collectOrphans(ctx, ask, node, jobs, orphans); err != nil {
-			return nil, fmt.Errorf("%w; try again, or upgrade that server", err)
+			return nil, fmt.Errorf("%w; try again", err)
 		}
 	}
 	token, err := currentToken(ctx, a)
@@ -90,8 +80,7 @@ func savedStep(record []byte, state *ledger.State) uint64 {
 	return state.SavedSteps()
 }
 
-// collectOrphans requests all pages of orphaned jobs from one server and adds them to orphans. It filters the replies,
-// because servers of earlier releases answer every request with all their orphans.
+// collectOrphans requests all pages of orphaned jobs from one server and adds them to orphans.
 func collectOrphans(ctx context.Context, ask Requester, node string, jobs []string, orphans map[string][]Orphan) error {
 	for q := (OrphanRequest{Jobs: jobs}); ; {
 		req, err := json.Marshal(q)
@@ -102,7 +91,6 @@ func collectOrphans(ctx context.Context, ask Requester, node string, jobs []stri
 		if err := ask(ctx, node, "orphans", req, &page); err != nil {
 			return err
 		}
-		maps.DeleteFunc(page, func(name string, _ Orphan) bool { return !q.Wants(name) })
 		if len(page) == 0 {
 			return nil
 		}

@@ -106,7 +106,7 @@ func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) 
 	var uncounted error // The loop reports this error, unless it was temporary.
 	if rec.Spec.Servers == 0 {
 		var all []string
-		all, uncounted = eligibleServers(ctx, a, rec, 1, 0)
+		all, uncounted = EligibleServers(ctx, a, rec.Spec, 1, 0)
 		rec.Servers = max(1, rec.Spec.Replicas, len(all))
 	}
 	for first := error(nil); ; rec.Servers-- {
@@ -115,7 +115,7 @@ func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) 
 			return nil, nil, cmp.Or(first, err)
 		}
 		each, _ := pipe.Processes()
-		nodes, err := eligibleServers(ctx, a, rec, pipe.Servers, each)
+		nodes, err := EligibleServers(ctx, a, rec.Spec, pipe.Servers, each)
 		if err == nil && uncounted != nil { // Otherwise the job would use only one of the servers.
 			return chooseServers(ctx, a, rec)
 		}

@@ -8,8 +8,8 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/protocol"
 )
 
 // failsFirstList is a store whose first listing fails.
@@ -29,7 +29,7 @@ func (a *failsFirstList) List(ctx context.Context, prefix string) ([]authority.E
 func TestJobUsesAllServersAfterAFailedListing(t *testing.T) {
 	store := &failsFirstList{Authority: authority.NewMemory(nil)}
 	for _, name := range []string{"ps-1", "ps-2", "ps-3"} {
-		if _, err := store.Lease(t.Context(), NodePrefix+name, []byte(plan.Own().String()), time.Hour); err != nil {
+		if _, err := store.Lease(t.Context(), NodePrefix+name, []byte(protocol.OwnVersions().String()), time.Hour); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,7 +2,6 @@ package admin_test
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,14 +10,14 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/internal/store"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Tables that a server of 1 GB cannot hold are refused, at submission and in an amendment.
 func TestTablesMustFitTheServers(t *testing.T) {
 	a := authority.NewMemory(nil)
-	lease := strings.TrimSuffix(plan.Own().String(), "}") + fmt.Sprintf(`,"format":%d,"memory":1000000000}`, job.MaxFormat())
+	lease := strings.TrimSuffix(protocol.OwnVersions().String(), "}") + `,"memory":1000000000}`
 	if _, err := a.Lease(t.Context(), "node.ps-1", []byte(lease), time.Hour); err != nil {
 		t.Fatal(err)
 	}

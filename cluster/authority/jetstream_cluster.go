@@ -25,7 +25,7 @@ const (
 	// firstLookup is the first timeout for finding the bucket. Until a new cluster has a leader, it ignores requests.
 	firstLookup = 300 * time.Millisecond
 	// A watch asks the leader of a cluster for changes when a writer announces one. It also asks after a pause that
-	// doubles from firstPoll to lastPoll, because announcements get lost, and expiries and older programs make none.
+	// doubles from firstPoll to lastPoll, because announcements get lost, and expiries make none.
 	firstPoll = 50 * time.Millisecond
 	lastPoll  = 2 * time.Second
 )

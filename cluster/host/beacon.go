@@ -60,7 +60,7 @@ func (h *Host) passUnheard(now time.Duration) {
 func (h *Host) observeDigest(m *wire.Message) {
 	d, ok := wire.RosterDigestOf(&m.Header)
 	if !ok {
-		if len(m.Tail) == 0 { // The coordinator is of an earlier release, or goes idle.
+		if len(m.Tail) == 0 { // The coordinator goes idle.
 			h.reliesUntil = 0
 		}
 		return

@@ -22,7 +22,7 @@ type crowd struct {
 func newCrowd(t *testing.T) *crowd {
 	c := &crowd{scene: newScene(t, "a", nil), coordinator: roster.New(0)}
 	for i := range 2 * manyServers {
-		c.others = append(c.others, &roster.Beat{Server: ledger.Server{Node: fmt.Sprint("ps-", i)}, Flags: roster.Bundles})
+		c.others = append(c.others, &roster.Beat{Server: ledger.Server{Node: fmt.Sprint("ps-", i)}})
 	}
 	c.led.Leader = "ps-0"
 	c.play(2*time.Second, 0)
@@ -108,7 +108,7 @@ func TestListeningInVainIsBounded(t *testing.T) {
 	}
 }
 
-func TestOlderCoordinatorIsNotReliedOn(t *testing.T) {
+func TestCoordinatorWithoutDigestIsNotReliedOn(t *testing.T) {
 	c := newCrowd(t)
 	c.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: c.led.N}, nil, nil), c.now+confirmedFor)
 	if !c.NeedsRepeats() {

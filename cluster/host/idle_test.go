@@ -41,16 +41,14 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// Heartbeats without news wait for the server's bundle, unless a server of an earlier version needs them.
+// Heartbeats without news wait for the server's bundle.
 func TestRepeats(t *testing.T) {
-	for flags, want := range map[roster.Flag]bool{roster.Bundles: true, 0: false} {
-		s := newScene(t, "a", nil)
-		h, payload := (&roster.Beat{Server: ledger.Server{Node: "b"}, Flags: flags}).Encode("j")
-		s.Handle(wire.NewMessage(h, payload, nil), s.now)
-		s.pass(roster.BeatEvery)
-		if beats := s.took(ToServers); len(beats) != 1 || beats[0].Repeats != want {
-			t.Errorf("beside a server with flags %d it sends %+v", flags, beats)
-		}
+	s := newScene(t, "a", nil)
+	h, payload := (&roster.Beat{Server: ledger.Server{Node: "b"}}).Encode("j")
+	s.Handle(wire.NewMessage(h, payload, nil), s.now)
+	s.pass(roster.BeatEvery)
+	if beats := s.took(ToServers); len(beats) != 1 || !beats[0].Repeats {
+		t.Errorf("it sends %+v", beats)
 	}
 }
 

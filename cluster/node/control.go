@@ -311,7 +311,7 @@ type Health struct {
 	BytesOut  uint64   `json:"bytes_out"`
 	Dropped   uint64   `json:"dropped"`   // messages lost because this node was too slow
 	Malformed uint64   `json:"malformed"` // frames that did not decode
-	// Time is the node's clock, and Direct its [Options.Direct]. Releases up to commit a10900b send neither.
+	// Time is the node's clock, and Direct its [Options.Direct].
 	Time   time.Time `json:"time,omitzero"`
 	Direct string    `json:"direct,omitempty"`
 }

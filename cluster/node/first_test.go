@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math"
@@ -198,9 +199,8 @@ func TestStoredFirst(t *testing.T) {
 	x := values(300_000)
 	for _, name := range []string{"old", "older"} {
 		rec := record(name, len(x))
-		if err := admin.StoreInitial(t.Context(), s.auth, rec, x); err != nil {
-			t.Fatal(err)
-		}
+		rec.Initial = checkpoint.Digest(x)
+		noError(t, s.auth.(authority.Values).PutValues(t.Context(), rec.Initial, bytes.NewReader(wire.Bytes32(x))))
 		if _, err := admin.Submit(t.Context(), s.auth, rec); err != nil {
 			t.Fatal(err)
 		}

@@ -107,13 +107,11 @@ func (n *Node) interrupted(l label) bool {
 // orphanPage is the size in bytes at which a reply to an [ctl.OrphanRequest] ends its page. Tests lower it.
 var orphanPage = 4 << 20
 
-// orphans answers an [ctl.OrphanRequest] with one page. Earlier releases send an empty request and get all orphans.
+// orphans answers an [ctl.OrphanRequest] with one page.
 func (n *Node) orphans(req []byte) (any, error) {
 	var q ctl.OrphanRequest
-	if len(req) > 0 {
-		if err := json.Unmarshal(req, &q); err != nil {
-			return nil, fmt.Errorf("request for lost jobs: %w", err)
-		}
+	if err := json.Unmarshal(req, &q); err != nil {
+		return nil, fmt.Errorf("request for lost jobs: %w", err)
 	}
 	names, err := n.folders()
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -145,7 +143,7 @@ func (n *Node) orphans(req []byte) (any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("job %q: %w", name, err)
 		}
-		if size += len(page[name]); size >= orphanPage && len(req) > 0 {
+		if size += len(page[name]); size >= orphanPage {
 			break
 		}
 	}

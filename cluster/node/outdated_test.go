@@ -84,7 +84,7 @@ func (h *hall) planRestore(n *Node, jobs ...string) (all []admin.Restoration, pa
 		pages++
 		return n.Answer(what, req, out)
 	}
-	all, err := admin.PlanRestoreFrom(h.t.Context(), ask, h.auth, []string{"a"}, jobs...)
+	all, err := admin.PlanRestore(h.t.Context(), ask, h.auth, []string{"a"}, jobs...)
 	noError(h.t, err)
 	return all, pages
 }

@@ -70,7 +70,7 @@ func (n *Node) endPredecessor(ctx context.Context) (holder string, err error) {
 	}
 	var l store.Lease
 	if json.Unmarshal(e.Value, &l) != nil || l.Lock == "" || l.Lock != n.lock {
-		return cmp.Or(l.Where, "of an earlier version"), nil
+		return cmp.Or(l.Where, "at an unknown place"), nil
 	}
 	_, err = n.opts.Auth.CAS(ctx, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true})
 	return "", err

@@ -174,8 +174,8 @@ func (r *jobRun) resting() bool {
 // ended, sends late workers home and hands out its model; none of that makes a decision. It
 // goes on when somebody wants it to, from another checkpoint or with more steps.
 func TestFinishedJobRests(t *testing.T) {
-	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
-	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond // readers ask again after 200
+	defer func(rest, keep time.Duration) { restAfter, metrics.KeepEvery = rest, keep }(restAfter, metrics.KeepEvery)
+	restAfter, metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond // readers ask again after 200
 	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
 	n, stop := h.start("ps-1")
 	h.submit("done", 7)
@@ -248,8 +248,8 @@ func TestFinishedJobRests(t *testing.T) {
 // A job at rest tells where its shards can be reached without being woken: readers wait for
 // that, and connections last no longer than they are confirmed.
 func TestRestingJobTellsAddress(t *testing.T) {
-	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
-	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
+	defer func(rest, keep time.Duration) { restAfter, metrics.KeepEvery = rest, keep }(restAfter, metrics.KeepEvery)
+	restAfter, metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
 	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
 	n, stop := h.start("ps-1")
 	defer func() { stop() }()
@@ -279,8 +279,8 @@ func TestRestingJobTellsAddress(t *testing.T) {
 
 // A script that repeats its last save may ask for the ranks' states long after it has read the model.
 func TestIdleJobGivesStates(t *testing.T) {
-	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
-	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
+	defer func(rest, keep time.Duration) { restAfter, metrics.KeepEvery = rest, keep }(restAfter, metrics.KeepEvery)
+	restAfter, metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
 	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
 	n, stop := h.start("ps-1")
 	defer stop()

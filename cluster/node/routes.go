@@ -71,7 +71,7 @@ func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	var token string
 	if address == "" || o.DialWithToken != nil {
 		current, answered := "", false
-		for range addressAttempts { // Earlier versions do not answer, and accept shared credentials.
+		for range addressAttempts {
 			if current, token, answered = t.askAddress(ctx, to, request); answered || address == "" {
 				break
 			}

@@ -15,7 +15,7 @@ import (
 // themselves, and need the rest of [SilentAfter] to receive heartbeats again.
 const overdueAfter = 2*BeatEvery + 100*time.Millisecond
 
-// hash returns a hash of what b means to other servers. It leaves out the sequence number, the memory and the abilities,
+// hash returns a hash of what b means to other servers. It leaves out the sequence number and the memory,
 // which either change all the time or never change within a process.
 func (b *Beat) hash() uint64 {
 	_, payload := (&Beat{Flags: b.Flags, Trouble: b.Trouble, Files: b.Files}).Encode("")

@@ -8,9 +8,6 @@ import (
 
 // Rates is a list of learning rates as encoded in a header: consecutive little-endian float64 values. Overrides may
 // follow the rates, each as three values: a negative code for its name, its group and its value.
-//
-// Overrides share the field with the rates because an older server refuses a negative rate, whereas it would skip a new
-// field and train with the wrong values.
 type Rates string
 
 // Override is the value of a hyper-parameter of one parameter group in one step.

@@ -18,7 +18,7 @@ var (
 
 // prescan validates a msgpack header before the library parses it, because msgpack/v5 5.4.1 allocates whatever a length
 // prefix claims. Every length must fit the input, and the header must be a flat map from strings to scalars and
-// strings. Unknown fields are accepted, because newer peers may send more.
+// strings. Unknown fields are accepted, so that a process of another version can be told why it is refused.
 func prescan(b []byte) error {
 	if len(b) == 0 {
 		return errEmpty

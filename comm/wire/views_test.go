@@ -22,7 +22,7 @@ func optional[V headerView](of func(*Header) (V, bool)) func(*Header) (headerVie
 	return func(h *Header) (headerView, bool) { return of(h) }
 }
 
-// viewCases has each view with the fields that released programs send for it. These fields must never change.
+// viewCases has each view with the fields that carry it.
 var viewCases = []struct {
 	kinds  []Kind
 	value  headerView
@@ -36,9 +36,7 @@ var viewCases = []struct {
 	{[]Kind{Found}, TableSize{5}, always(TableSizeOf), Header{Hi: 5}},
 	{[]Kind{Lookup, Scan, Found, Input, Received}, Attempt{4}, always(AttemptOf), Header{At: 4}},
 	{[]Kind{Pull, Sent, Waiting}, MissedProbe{}, optional(MissedProbeOf), Header{Seq: 1}},
-	{[]Kind{Here}, Abilities{Prefixes: true}, always(AbilitiesOf), Header{Count: 1}},
 	{[]Kind{Address}, Sockets{3}, always(SocketsOf), Header{Count: 3}},
-	{[]Kind{Here}, Abilities{}, always(AbilitiesOf), Header{}},
 	{[]Kind{State}, SameState{Len: 2, Castagnoli: 3, IEEE: 4}, optional(SameStateOf), Header{Count: 2, CRC: 3, Seq: 4}},
 	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},
 	{[]Kind{Beat}, Uplink{Broker: "b", Remote: true}, always(UplinkOf), Header{Broker: "b", Hi: 1}},
@@ -52,8 +50,6 @@ var viewCases = []struct {
 	{[]Kind{Failing}, Failure{Try: 2, Lasted: 3, Reason: "why"}, always(FailureOf), Header{At: 2, Nanos: 3, Text: "why"}},
 	{[]Kind{Hold}, Holder{Nonce: 2, OwnDecision: 3}, always(HolderOf), Header{Run: 2, At: 3}},
 	{[]Kind{Saved}, RankSteps{Behind: 2, Hash: 3}, always(RankStepsOf), Header{At: 2, Seq: 3}},
-	{[]Kind{Partial, AskPartial, SentPartial}, Exchange{ViaSolver: true}, always(ExchangeOf), Header{Seq: 1}},
-	{[]Kind{Serving}, ServerAbilities{5}, always(ServerAbilitiesOf), Header{Count: 5}},
 	{[]Kind{Pull}, Float32Request{Wanted: true}, always(Float32RequestOf), Header{Count: 1}},
 	{[]Kind{Push}, PreviewRequest{Wanted: true}, always(PreviewRequestOf), Header{Seq: 1}},
 	{[]Kind{AskPush}, SentChunks{3}, optional(SentChunksOf), Header{Count: 3}},
@@ -62,7 +58,6 @@ var viewCases = []struct {
 	{[]Kind{Held}, Standstill{true, 6}, always(StandstillOf), Header{Count: 1, Hi: 6}},
 	{[]Kind{Serving}, HandoverProgress{6, "a"}, always(HandoverProgressOf), Header{At: 6, Unused: "a"}},
 	{[]Kind{AskPiece, Address}, HandedOver{true}, always(HandedOverOf), Header{Lo: 1}},
-	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},
 	{[]Kind{News}, RosterDigest{9, 4}, optional(RosterDigestOf), Header{Digest: 9, Nanos: 4}},
 	{[]Kind{News}, SharedBroker{"b", 2}, always(SharedBrokerOf), Header{Broker: "b", Count: 2}},
 	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},

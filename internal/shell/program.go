@@ -10,8 +10,7 @@ import (
 // it as `bin/tributary` or `python -m tributary`, so [Named] puts that in its place before the user sees the message.
 const Program = "tributary"
 
-// FormerProgram is the program's name before 0.2.0. It remains in the reasons that ledgers store, and in the messages of
-// older servers.
+// FormerProgram is the program's name before 0.2.0. It remains in the reasons that ledgers store.
 const FormerProgram = "ps"
 
 var (

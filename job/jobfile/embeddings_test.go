@@ -1,7 +1,6 @@
 package jobfile
 
 import (
-	"encoding/json"
 	"errors"
 	"reflect"
 	"strings"
@@ -152,11 +151,6 @@ func TestEmbeddingChunks(t *testing.T) {
 
 func TestEmbeddingRecord(t *testing.T) {
 	rec, _ := tablesRecord()
-	b, err := rec.Encode()
-	var stored struct{ Format int }
-	if err != nil || json.Unmarshal(b, &stored) != nil || stored.Format != 6 {
-		t.Fatalf("got format %d: %v", stored.Format, err)
-	}
 	file, _ := Marshal(rec.Spec)
 	if read, err := ParseSaved(file); err != nil || !reflect.DeepEqual(read, rec.Spec) {
 		t.Errorf("the saved job reads back differently: %v\n%s", err, file)

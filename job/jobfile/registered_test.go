@@ -13,7 +13,7 @@ const (
 	customClients  = "data: local\nmodel: {kind: tensors, tensors: [{name: w, shape: [2]}]}\n"
 )
 
-func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
+func TestRegisteredClientsHaveDefaults(t *testing.T) {
 	s, err := Parse([]byte(customClients + "federated: {clients: 3, config: {a.b: 1, mode: fast}, local: {lr: 0.5, mu: 0.1}}"))
 	if err != nil {
 		t.Fatal(err)
@@ -28,9 +28,9 @@ func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
 		a["seed"] == b["seed"] || a["seed"] == c["seed"] {
 		t.Errorf("the configurations are %v, %v and %v", a, b, c)
 	}
-	for spec, newer := range map[*job.Spec]bool{s: true, job.Default(): false} {
+	for _, spec := range []*job.Spec{s, job.Default()} {
 		record, err := job.NewRecord(spec, nil).Encode()
-		if err != nil || strings.Contains(string(record), `"format":6`) != newer {
+		if err != nil {
 			t.Errorf("%v: %s", err, record)
 		}
 		if read, err := job.DecodeRecord(record); err != nil || !read.Same(job.NewRecord(spec, nil)) {
@@ -60,7 +60,7 @@ func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 	}
 }
 
-// Sites correct the steps of the user's own loop. Release 0.6.0 cannot, and no strategy of that kind hides its updates.
+// Sites correct the steps of the user's own loop. No strategy of that kind hides its updates.
 func TestOwnLoopsAtRealSites(t *testing.T) {
 	for _, field := range []string{"strategy: SCAFFOLD", "strategy: FedDyn", "strategy: FedNova", "aggregate: {rule: fednova}"} {
 		file := customClients + "federated: {local: {loss: start}}\n" + field
@@ -68,8 +68,8 @@ func TestOwnLoopsAtRealSites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.OnCluster(); err != nil || s.ReadableBy(10) || !s.ReadableBy(job.MaxFormat()) {
-			t.Errorf("%s: got %v, and readable by release 0.6.0: %v", field, err, s.ReadableBy(10))
+		if err := s.OnCluster(); err != nil {
+			t.Errorf("%s: got %v", field, err)
 		}
 		if _, err := Parse([]byte(file + "\nprivacy: {epsilon: 2, delta: 1e-4, clip: 1}")); err == nil || !strings.Contains(err.Error(), "privacy") {
 			t.Errorf("%s with privacy: got %v", field, err)
@@ -88,7 +88,7 @@ func TestPrivateJobWaitsForAllSites(t *testing.T) {
 
 func TestStoredStudyKeepsItsDefaults(t *testing.T) {
 	fresh, err := Parse([]byte(builtInClients + "federated: {clients: 3, holdout: 0.2}"))
-	if err != nil || fresh.Checkpoint.Every != 1 || !fresh.HoldsOutByValues() || fresh.ReadableBy(7) {
+	if err != nil || fresh.Checkpoint.Every != 1 || !fresh.HoldsOutByValues() {
 		t.Fatalf("a new job is %+v: %v", fresh, err)
 	}
 	old := *fresh
@@ -98,7 +98,7 @@ func TestStoredStudyKeepsItsDefaults(t *testing.T) {
 	if err == nil {
 		err = Apply(saved, "federated.holdout=0.2", "data.name=local")
 	}
-	if err != nil || saved.Checkpoint.Every != 10 || saved.HoldsOutByValues() || !saved.ReadableBy(7) {
+	if err != nil || saved.Checkpoint.Every != 10 || saved.HoldsOutByValues() {
 		t.Fatalf("a stored job is %+v: %v", saved, err)
 	}
 	if stored := job.NewRecord(saved, nil); !job.NewRecord(fresh, nil).Like(stored).Same(stored) {
@@ -119,8 +119,8 @@ func TestOnlyAClusterLimitsRegisteredClients(t *testing.T) {
 func TestOwnNodes(t *testing.T) {
 	const model = "model: {kind: tensors, tensors: [{name: w, shape: [2]}]}\ndata: none\n"
 	s, err := Parse([]byte(model + "decentralized: {local: {lr: 1}}"))
-	if err != nil || s.OnCluster() != nil || s.ReadableBy(8) || !s.ReadableBy(job.MaxFormat()) {
-		t.Errorf("own nodes must run on a cluster, but not on the servers of format 8: %v", err)
+	if err != nil || s.OnCluster() != nil {
+		t.Errorf("own nodes must run on a cluster: %v", err)
 	}
 	for field, value := range map[string]string{"surrogate": "2", "adapt_steps": "2", "second_order": "true", "batch": "3", "mu": "1"} {
 		_, err := Parse([]byte(model + "decentralized: {local: {" + field + ": " + value + "}}"))

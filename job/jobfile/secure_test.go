@@ -75,7 +75,4 @@ func TestSecureSumStays(t *testing.T) {
 	if secure.CheckAmendment(plain) == nil || plain.CheckAmendment(secure) == nil {
 		t.Error("a run can gain or lose its secure sum")
 	}
-	if secure.ReadableBy(6) {
-		t.Error("release 0.3.0 would run the job")
-	}
 }

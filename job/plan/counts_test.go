@@ -50,13 +50,6 @@ func TestStoredJobsKeepClippingCounts(t *testing.T) {
 	if !fresh.Same(&stored) {
 		t.Error("the same script no longer resumes its stored job")
 	}
-	const released = 10
-	if fresh.ReadableBy(released) || fresh.Spec.ReadableBy(released) || !stored.ReadableBy(released) {
-		t.Error("servers of 0.6.0 must refuse the new job, and run the stored one")
-	}
-	if unclipped := job.NewRecord(network(t, balanced+"{}}"), nil); !unclipped.ReadableBy(released) {
-		t.Error("a job without clipping needs a newer format")
-	}
 }
 
 func TestOtherBoundsWarnOfCounts(t *testing.T) {

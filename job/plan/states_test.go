@@ -35,7 +35,7 @@ func statesRecord(t *testing.T, file string, params, examples int) *job.Record {
 	return rec
 }
 
-// Only jobs whose states are known to exceed one message need the new format, and count them against the budget.
+// Only jobs whose states are known to exceed one message count them against the budget.
 func TestLargeStatesOfBuiltInWorkloads(t *testing.T) {
 	for _, c := range []struct {
 		file             string
@@ -56,8 +56,8 @@ func TestLargeStatesOfBuiltInWorkloads(t *testing.T) {
 			t.Fatalf("%s: %v", c.file, err)
 		}
 		n, large := rec.LargeStateBytes(), c.least > 0
-		if n < c.least || (n > 0) != large || (rec.Format == 10) != large || rec.ReadableBy(9) == large {
-			t.Errorf("%+v: states of %d bytes, in format %d", c, n, rec.Format)
+		if n < c.least || (n > 0) != large {
+			t.Errorf("%+v: states of %d bytes", c, n)
 		}
 		if large && (p.Memory.States != c.copies*n || p.States.Limit() < n) {
 			t.Errorf("%+v: %d bytes for states of %d, and a limit of %d", c, p.Memory.States, n, p.States.Limit())
@@ -93,8 +93,8 @@ func TestStatesOfUnknownLength(t *testing.T) {
 	const file = "{model: {kind: tensors, tensors: [{name: w, shape: [4000000]}]}, data: {name: none}, rank_state: true, staleness: 1, memory_budget: 256MiB}"
 	rec := statesRecord(t, file, 0, 0)
 	p, err := Compile(rec)
-	if err != nil || rec.Format > 1 || p.Memory.States != 0 {
-		t.Fatalf("format %d, %v", rec.Format, err)
+	if err != nil || p.Memory.States != 0 {
+		t.Fatalf("states are counted, or %v", err)
 	}
 	limit := (256<<20 - p.Memory.Sum()) / (2 * 5) // ranks and versions
 	if err := p.Worker().CheckStateLen(limit); err != nil {
@@ -107,6 +107,6 @@ func TestStatesOfUnknownLength(t *testing.T) {
 		t.Error(err)
 	}
 	if got := (protocol.StateBudget{Copies: 4096}).Limit(); got != protocol.MaxStateBytes {
-		t.Errorf("without room, the limit is %d: want that of earlier releases", got)
+		t.Errorf("without room, the limit is %d: want what fits one message", got)
 	}
 }

@@ -153,9 +153,8 @@ func replayCAMRL(r record) {
 	reference, ranking := TransferTerms(new(tape.Tape).Column(r.Flat("transfer_row")), r.Flat("losses"), r.Int("task"), r.Of("hyper").Float("mu"))
 	r.Want("term_reference", reference.Float())
 	r.Want("term_ranking", ranking.Float())
-	i, a, f := r.In("indicator"), r.In("auto_weight"), r.In("frank_wolfe")
+	i, f := r.In("indicator"), r.In("frank_wolfe")
 	i.Want("value", MultiTaskProbability(i.Int("episode"), r.Flat("losses"), i.Flat("normalised_losses")))
-	a.Want("value", AutoWeighted(a.Flat("terms"), a.Rows("history")))
 	for row, k := range []int{0, 1, 5} {
 		f.Same("step", FrankWolfe(f.Flat("x"), f.Flat("gradient"), f.Float("radius"), k), f.Rows("after_steps")[row])
 	}

@@ -18,6 +18,7 @@ import numpy as np
 import torch
 
 import tributary
+import tributary.worker
 from cluster import Cluster, until
 from sites import Regression, batch_norm_client
 from test_creds import SecureCluster

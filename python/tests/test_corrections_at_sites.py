@@ -14,7 +14,7 @@ from drifting import clients
 from sites import Regression
 from test_clients import ClusterCase, federated
 from test_corrections import HAS_HOOKS, STRATEGIES
-from tributary._federated.client_calls import SecretSeed, start_worker
+from tributary._federated.client_calls import SecretSeed
 
 FORK = multiprocessing.get_context("fork")  # Sites are processes, because torch has one list of hooks for all threads.
 
@@ -78,11 +78,6 @@ class Sites(ClusterCase):
         if not HAS_HOOKS:
             with self.assertRaisesRegex(tributary.Invalid, "install torch 2.0"):
                 tributary.run_client("strict", clients()(0), name="refused", nats=nats)
-        older = start_worker([f"--nats={nats}"])  # The package of release 0.6.0 sends these requests.
-        self.addCleanup(older.close)
-        self.assertEqual(older.ask("client", name="strict", worker="refused")["call"]["method"], "check")
-        with self.assertRaisesRegex(tributary.Invalid, "package later than 0.6.0"):
-            older.ask("return", result={})
         self.assertNotIn("refused", str(self.cluster.decisions("strict")))
 
 

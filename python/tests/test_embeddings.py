@@ -25,7 +25,7 @@ from cluster import PS, PYTHONPATH, Cluster, long, until
 from test_kills import Script
 from test_models import Scaler
 from tributary.exported import map_tensors
-from tributary.worker import Worker, program
+from tributary.worker import program
 
 torch.set_num_threads(1)
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -527,17 +527,6 @@ class BadInput(Case):
         }.items():
             with self.subTest(message), self.refused(message):
                 make()
-
-    def test_older_versions(self):
-        with mock.patch.object(Worker, "greet", lambda worker: setattr(worker, "protocol", 5)):
-            with self.refused("embedding tables cannot be sent .* is older than this package: upgrade it", tributary.TributaryError):
-                self.join(Net())
-        _, opt = self.train(steps=1)
-        ask = Worker.ask
-        with mock.patch.object(Worker, "ask", lambda w, op, protocol=None, **fields: ask(w, op, **fields)):  # as earlier packages do
-            for use in (lambda: tributary.join(opt.job, {"w": [0.0]}), lambda: tributary.load(opt.job, torch.nn.Linear(1, 1))):
-                with self.refused("has embedding tables, .* upgrade the package"):
-                    use()
 
 
 class Failures(Case):

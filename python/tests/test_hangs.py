@@ -14,6 +14,7 @@ import numpy as np
 import listed
 import test_run
 import tributary
+import tributary.worker
 from cluster import Cluster, long, until
 from proxy import Proxy
 

@@ -46,6 +46,7 @@ class LastLeader(test_run.Launch):
     def test_the_first_process_leads_first(self):
         self.script("""
             from unittest import mock
+            import tributary.session
             with mock.patch("os.getpid", lambda: 9 - ME):  # Processes start in any order.
                 name = tributary.session._name()
             s = tributary.join("fit", {"w": np.ones(8)}, rule="sgd", lr=0.1, steps=1, worker=name)

@@ -14,6 +14,7 @@ import numpy as np
 import torch
 
 import tributary
+import tributary.worker
 from cluster import Cluster, until
 from tributary._base import launchers
 from tributary._launch.experiments import describe_script

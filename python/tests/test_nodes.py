@@ -22,7 +22,6 @@ from test_creds import SecureCluster
 from test_run import PROGRAMS
 from test_simulate import ROOT, InFolder, changed
 from test_simulated_clients import Personal, bits, killed_simulation, warnings
-from tributary.worker import Worker
 
 RULES = {
     "dsgd": {"local": {"lr": 0.5}, "power": 0.75, "k0": 10, "mix": 0.5, "mix_power": 0.25},
@@ -118,9 +117,6 @@ class Simulated(InFolder):
         for field in "dir", "resume", "processes", "executor":
             with self.assertRaisesRegex(tributary.Invalid, f"^{field}: "):
                 tributary.run_nodes(Regression, decentralized=RING, **{field: "x"})
-        with mock.patch.object(Worker, "greet", lambda worker: setattr(worker, "protocol", 9)):
-            with self.assertRaisesRegex(tributary.TributaryError, "nodes .* older than this package: upgrade it"):
-                tributary.simulate(Regression, decentralized=RING)
         self.assertFalse(os.path.exists("runs"))
 
     def test_memory_budget(self):

@@ -213,4 +213,4 @@ class Metrics(InFolder):
         self.simulate(evaluate=lambda *_: {"accuracy": 0.9, "rmse": 0.5, "val_mae": 0.4, "perplexity": 9.0, "r2": 0.8, "power": 1})
         summary = json.loads((self.dir / "summary.json").read_text())
         self.assertEqual([m["name"] for m in summary["measures"] if m["better"] == "lower"], ["perplexity", "rmse", "val_mae"])
-        self.assertEqual([summary[name] for name in ("accuracy", "test_loss", "calibration_error")], [0.9, None, None])
+        self.assertEqual({m["name"] for m in summary["measures"]} & {"accuracy", "test_loss", "calibration_error"}, {"accuracy"})

@@ -13,6 +13,7 @@ from unittest import mock
 import numpy as np
 
 import tributary
+import tributary.worker
 from cluster import PS, Cluster, until
 
 

@@ -18,6 +18,7 @@ import numpy as np
 import torch
 
 import tributary
+import tributary.worker
 from cluster import Cluster, long, until
 from sites import Regression, batch_norm_client
 from test_simulate import ROOT, SMALL, InFolder

@@ -1,4 +1,4 @@
-"""A program that is older than the package."""
+"""A program of another release than the package."""
 
 import os
 import pathlib
@@ -8,14 +8,15 @@ import unittest
 import unittest.mock
 
 import tributary
+from tributary.worker import Worker
 
-# It knows no request at all, and says so as the program of commit b13a6a2 did.
+# It answers the greeting as the program of release 0.10.0 does.
 OLD = f"""#!{sys.executable}
-import json, socket, sys
+import socket, sys
 fd = next(int(a.partition("=")[2]) for a in sys.argv if a.startswith("--socket="))
 with socket.socket(fileno=fd) as s:
     for line in s.makefile():
-        s.sendall(json.dumps({{"error": json.loads(line)["op"] + " is unknown", "kind": "usage"}}).encode() + b"\\n")
+        s.sendall(b'{{"protocol": 14}}\\n')
 """
 
 
@@ -26,8 +27,15 @@ class Versions(unittest.TestCase):
             program.write_text(OLD)
             program.chmod(0o755)
             with unittest.mock.patch.dict(os.environ, TRIBUTARY_WORKER=str(program)):
-                with self.assertRaisesRegex(tributary.TributaryError, f"open is unknown; {program} is older than this package: upgrade it"):
+                with self.assertRaisesRegex(tributary.TributaryError, f"{program} and this package are of different releases"):
                     tributary.join("x", {"w": [0.0]})
+
+    def test_older_package(self):
+        worker = Worker()
+        self.addCleanup(worker.close)
+        with self.assertRaisesRegex(tributary.TributaryError, "are of different releases") as caught:
+            worker.ask("version")
+        self.assertNotIsInstance(caught.exception, tributary.Invalid)  # An older package would go on after that.
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from ._tables.exported import ALL_DTYPES, ModelFile, StoredRows, table_names
 from ._tables.tables import connect_reader, modules_for
 from .errors import Halted, JobDiffers, Running
 from .model import is_wire_type, own_name, real, set_value, unwrap
-from .worker import PROTOCOL, Worker, flags
+from .worker import Worker, flags
 
 log = logging.getLogger("tributary")
 
@@ -155,7 +155,7 @@ def read_model(job: str, model: torch.nn.Module, connection: dict, as_worker: bo
     model = unwrap(model)
     with Follower(model, job, Worker(flags(**connection))) as reader:
         reader._worker.greet()
-        answer = reader._worker.ask("load", name=job, as_worker=as_worker, protocol=PROTOCOL)
+        answer = reader._worker.ask("load", name=job, as_worker=as_worker)
         if as_worker or not answer.get("stores_base"):
             connect_reader(model, job, answer, connection)
             reader._take(answer)

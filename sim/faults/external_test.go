@@ -69,5 +69,5 @@ func TestClaims(t *testing.T) {
 
 // hasClaims reports whether several workers push claims in the plan.
 func (p *Plan) hasClaims() bool {
-	return p.Rule == optim.External && p.Recompute && !p.OlderServer && p.Ranks > 1 && p.Workers > 1
+	return p.Rule == optim.External && p.Recompute && p.Ranks > 1 && p.Workers > 1
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func (p *Plan) strikesHandovers() bool {
-	if p.Backups.HandoverStrikes == 0 || p.OlderServer {
+	if p.Backups.HandoverStrikes == 0 {
 		return false
 	}
 	pipe, err := plan.Compile(p.record())
@@ -120,14 +120,6 @@ func TestLastHolderFailsDuringARepair(t *testing.T) {
 	})
 	if led := &w.auth.led; led.Rollbacks != 1 || led.Base.Step == 0 || w.counts.Failovers != 1 {
 		t.Errorf("%d rollbacks, the last to step %d; %+v", led.Rollbacks, led.Base.Step, w.counts)
-	}
-}
-
-func TestOlderServerKeepsTheMove(t *testing.T) {
-	p := handingOver()
-	p.OlderServer = true
-	if c := scene(t, p, (*world).loseAndReturn).counts; c.Handovers != 0 || c.Repairs != 1 {
-		t.Errorf("%+v", c)
 	}
 }
 

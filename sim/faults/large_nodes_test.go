@@ -34,7 +34,6 @@ func TestLargeNodes(t *testing.T) {
 // largeRing is a quiet ring whose messages have at least 20 pieces, which is more than a window.
 func largeRing() Plan {
 	p := quietRing()
-	p.OlderServer = false
 	p.Piece = 4
 	return p
 }

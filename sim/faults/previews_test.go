@@ -7,7 +7,7 @@ import (
 	"tributary/job"
 )
 
-func (p *Plan) hasPreviews() bool { return p.Clipped > 0 && !p.OlderServer && !p.Near }
+func (p *Plan) hasPreviews() bool { return p.Clipped > 0 && !p.Near }
 
 // FAULT_SEEDS chooses the number of runs of each kind.
 func TestPreviews(t *testing.T) {

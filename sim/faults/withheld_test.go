@@ -19,7 +19,7 @@ func (p *Plan) streamsAggregates() bool {
 }
 
 func (p *Plan) hasStrikes() bool {
-	return p.Backups.Strikes > 0 && !p.OlderServer && p.streamsAggregates()
+	return p.Backups.Strikes > 0 && p.streamsAggregates()
 }
 
 // Every kind of job that streams aggregates survives the strikes. FAULT_SEEDS chooses the number of runs of each kind.
@@ -52,25 +52,5 @@ func TestAggregates(t *testing.T) {
 		sum.Aggregates, sum.ReadLocally, sum.StrikesBefore, sum.StrikesDuring, sum.StrikesAfter, sum.StrikesOfBoth)
 	if min(sum.Aggregates, sum.ReadLocally, sum.StrikesBefore, sum.StrikesDuring, sum.StrikesAfter, sum.StrikesOfBoth) == 0 {
 		t.Error("one of these never happened")
-	}
-}
-
-// A timeline with a server of an earlier release streams the pushes, and the audit finds no aggregate in its streams.
-func TestAggregatesWithOlderServer(t *testing.T) {
-	runs, compared := number(t, "FAULT_SEEDS", uint64(tier.Pick(2, 6, 200))), uint64(0)
-	for _, bits := range []uint64{0, External} {
-		has := func(p *Plan) bool {
-			return p.OlderServer && (p.Rule == optim.External) == (bits != 0) && p.streamsAggregates()
-		}
-		for p := range plansWith(t, bits|1, runs, allFeatures, has) {
-			r := run(p, nil)
-			if !r.OK {
-				t.Errorf("seed %d: %s\n\t%s", p.Seed, r.Plan, r.Fault)
-			}
-			compared += r.Counts.Compared
-		}
-	}
-	if compared == 0 {
-		t.Error("no backup has handled an input")
 	}
 }

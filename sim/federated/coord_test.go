@@ -13,6 +13,7 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // office runs a cluster's coordinator in virtual time, with one shard and one worker. The worker's clients take as long
@@ -125,7 +126,7 @@ func TestDecidesAsTheCluster(t *testing.T) {
 			o := &office{who: latency{task.Spec.Federated.Latency, task.Spec.Seed}, now: time.Hour, grace: time.Duration(task.Spec.Closing.Grace), told: map[int]uint64{}}
 			o.c = coord.New(cfg, nil, 0, o.now)
 			o.beat()
-			o.send(wire.Header{Kind: wire.Join, Seq: 1, Text: plan.Own().String()})
+			o.send(wire.Header{Kind: wire.Join, Seq: 1, Text: protocol.OwnVersions().String()})
 			var want []*ledger.Decision
 			c := newClock(task.Spec, o.who)
 			for range 12 {

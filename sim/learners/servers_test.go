@@ -25,7 +25,7 @@ func TestShardRefuses(t *testing.T) {
 	}
 	c := coord.New(coord.ConfigOf(p.Plan()), ledger.Sum(ledger.State{}, ds), 1, 0)
 	from := func(k wire.Kind, tail []byte) *wire.Message {
-		return wire.NewMessage(wire.Header{Kind: k, Job: p.Job, Timeline: 1, Worker: "w", Incarnation: 1, Run: 1, Seq: 1, Text: plan.Own().String(), CRC: wire.Checksum(tail)}, tail, nil)
+		return wire.NewMessage(wire.Header{Kind: k, Job: p.Job, Timeline: 1, Worker: "w", Incarnation: 1, Run: 1, Seq: 1, Text: protocol.OwnVersions().String(), CRC: wire.Checksum(tail)}, tail, nil)
 	}
 	c.Handle(from(wire.Join, nil), 0)
 	c.Enlisted("w", 1, 1, 0)

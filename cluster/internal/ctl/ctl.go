@@ -93,7 +93,7 @@ const (
 )
 
 // OnlyCoordinator is the NATS header with which a request on [WhereSubject] declines the list of owners. All nodes
-// reply, so those lists together grow with the square of their number. Releases up to 0.4.0 ignore the header.
+// reply, so those lists together grow with the square of their number.
 const OnlyCoordinator = "Tributary-Only-Coordinator"
 
 // Where names the servers that run a job's coordinator and its shards.

@@ -7,7 +7,6 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/round"
@@ -96,7 +95,7 @@ func crowd(tb testing.TB, workers, ranks, shards int, who round.Who, clients int
 		do(c.Handle(wire.NewMessage(wire.Header{Kind: wire.Ready, Job: "job", Shard: uint32(k), Epoch: uint64(k + 1)}, nil, nil), time.Hour))
 	}
 	for i := range workers {
-		do(c.Handle(wire.NewMessage(wire.Header{Kind: wire.Join, Job: "job", Worker: fmt.Sprint("worker-", i), Seq: uint64(i + 1), Text: plan.Own().String()}, nil, nil), time.Hour))
+		do(c.Handle(wire.NewMessage(wire.Header{Kind: wire.Join, Job: "job", Worker: fmt.Sprint("worker-", i), Seq: uint64(i + 1), Text: protocol.OwnVersions().String()}, nil, nil), time.Hour))
 	}
 	if c.led.Timeline != 1 {
 		tb.Fatalf("not running: %+v", c.led)

@@ -10,6 +10,7 @@ import (
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/shard"
 )
 
@@ -66,7 +67,7 @@ func TestFollowsLongHistory(t *testing.T) {
 	}
 
 	w := client.NewSession(client.SessionConfig{Job: cfg.Job, Worker: "late", Nonce: 1, Open: func([]byte) (*plan.Worker, error) { return p.Worker(), nil }})
-	said := w.Handle(wire.NewMessage(wire.Header{Kind: wire.Welcome, Job: cfg.Job, Worker: "late", Seq: 1, Incarnation: 9, Known: last, Text: plan.Own().String()}, nil, nil), now)
+	said := w.Handle(wire.NewMessage(wire.Header{Kind: wire.Welcome, Job: cfg.Job, Worker: "late", Seq: 1, Incarnation: 9, Known: last, Text: protocol.OwnVersions().String()}, nil, nil), now)
 	if len(said) == 0 || said[0].H.Kind != wire.AskNews {
 		t.Fatalf("a worker says %+v", said)
 	}

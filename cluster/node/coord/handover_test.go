@@ -7,7 +7,6 @@ import (
 
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
-	"tributary/ledger"
 )
 
 // handoverOffice is a job on two servers that can hand over.
@@ -24,9 +23,8 @@ func exposed(t *testing.T, memory int64) *handoverOffice {
 		c.HandsOver, c.Steps, c.CutEvery = true, 1000, 0
 		c.Takes = func(held, _ int) int64 { return int64(held) * 1e9 }
 	})
-	o.c.Ledger().Abilities = ledger.AllAbilities()
 	for i := range o.beats {
-		o.beats[i].Abilities, o.beats[i].Memory = ledger.AllAbilities(), memory
+		o.beats[i].Memory = memory
 	}
 	o.pass(250 * time.Millisecond)
 	o.reach(5)
@@ -64,7 +62,7 @@ func TestHandoverInStatus(t *testing.T) {
 		t.Errorf("while the copies travel: %+v", s)
 	}
 	o.reach(7)
-	if s := o.c.Status(o.now); s.WithoutBackup != nil || s.Timeline != 1 || o.last().Kind != ledger.View {
+	if s := o.c.Status(o.now); s.WithoutBackup != nil || s.Timeline != 1 || !o.last().IsHandover() {
 		t.Errorf("afterwards: %+v, with the decision %+v", s, o.last())
 	}
 }

@@ -74,7 +74,7 @@ func (ho *handovers) observeProgress(view uint64, p *wire.Progress, now time.Dur
 // expected reports whether a handover is underway or may follow, so that the job needs no move to get new replicas.
 func (ho *handovers) expected(now time.Duration) bool {
 	p := ho.placement
-	if ho.givenUp || !p.canHandOver(now) {
+	if ho.givenUp || !p.canHandOver() {
 		return false
 	}
 	isTooEarly := !p.allHeard(now) || ho.cfg.Replace > 0 && p.awaitsFailedServer(now) != ""
@@ -115,11 +115,8 @@ func (ho *handovers) nextBarrier(now time.Duration) uint64 {
 	return step
 }
 
-// due returns the handover once all shards wait at the barrier, and later the decision that concludes it.
+// due returns the handover once all shards wait at the barrier.
 func (ho *handovers) due(now time.Duration) *ledger.Decision {
-	if h := ho.led.LastHandover; h != nil && h.Decision == ho.led.N && ho.shards.restarting() == nil {
-		return ho.repeatedView() // Release 0.7.0 cannot read a record that ends with a handover.
-	}
 	step := ho.stop.barrier
 	if !ho.stop.atBarrier() || ho.view != ho.led.View || step < ho.earliest {
 		return nil

@@ -54,7 +54,7 @@ func (p *placement) addBackups(d *ledger.Decision, now time.Duration) *ledger.De
 	if slices.Contains(backups, ledger.Server{}) && !p.servers.Gathered(now) {
 		return nil
 	}
-	p.place(d, ledger.PlaceWithBackups(owners, backups))
+	d.Placement = ledger.PlaceWithBackups(owners, backups)
 	return d
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 var (
@@ -124,7 +124,7 @@ func TestAdopt(t *testing.T) {
 	if o.tick(0); o.last().Leader != "ps-2" {
 		t.Fatalf("decided %+v", o.last())
 	}
-	for i, h := range []wire.Header{{Incarnation: 1}, {Incarnation: 9, Text: plan.Own().String()}, {Incarnation: 1, Text: plan.Own().String()}} {
+	for i, h := range []wire.Header{{Incarnation: 1}, {Incarnation: 9, Text: protocol.OwnVersions().String()}, {Incarnation: 1, Text: protocol.OwnVersions().String()}} {
 		h.Kind, h.Worker, h.Seq = wire.Beat, "a", 1
 		if o.hear(h, nil); o.c.workers.lives("a") != (i == 2) {
 			t.Errorf("heartbeat %d: adopted: %t", i, o.c.workers.lives("a"))

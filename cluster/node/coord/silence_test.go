@@ -37,20 +37,17 @@ func TestStoppedJobRests(t *testing.T) {
 	o.held(0)
 	o.saved(o.c.led.StopAt)
 	o.is("stopped")
-	pass := func(d time.Duration, flags roster.Flag, servers ...ledger.Server) {
+	pass := func(d time.Duration, servers ...ledger.Server) {
 		for end := o.now + d; o.now < end && !o.c.Idle(o.now); o.tick(longestGap) {
 			for _, s := range servers {
-				o.hear((&roster.Beat{Server: s, Flags: flags}).Encode("job"))
+				o.hear((&roster.Beat{Server: s}).Encode("job"))
 			}
 		}
 	}
-	if pass(time.Minute, 0, ps1, ps2); o.c.Idle(o.now) {
-		t.Fatal("it rests although servers of an earlier version would elect another coordinator")
-	}
-	if pass(time.Minute, roster.Bundles, ps1); o.c.Idle(o.now) {
+	if pass(time.Minute, ps1); o.c.Idle(o.now) {
 		t.Fatal("it rests although an owner is missing")
 	}
-	pass(time.Minute, roster.Bundles, ps1, ps2)
+	pass(time.Minute, ps1, ps2)
 	if !o.c.Idle(o.now) || !slices.ContainsFunc(o.outs, func(x Out) bool { return x.H.Kind == wire.News && x.H.Hi == o.c.led.N }) {
 		t.Fatal("it does not rest, or does not say so")
 	}
@@ -63,8 +60,8 @@ func TestStoppedJobRests(t *testing.T) {
 		t.Fatal(err)
 	}
 	restarted := ledger.Server{Node: "ps-2", Process: 20}
-	pass(longestGap, roster.Bundles)
-	pass(time.Second, roster.Bundles, ps1, restarted)
+	pass(longestGap)
+	pass(time.Second, ps1, restarted)
 	if led := o.c.Ledger(); led.Stopped || led.Timeline != 2 || led.Owner(1) != restarted {
 		t.Errorf("it resumes as %+v", led)
 	}

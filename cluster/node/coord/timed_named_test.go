@@ -32,10 +32,6 @@ func newTimedJob(t *testing.T, change func(*Config)) *timedJob {
 		change(c)
 	})
 	j.beats = []roster.Beat{{Server: ps1}, {Server: ps2}}
-	for i := range j.beats {
-		j.beats[i].Abilities = ledger.TimedCheckpoints
-		j.beats[i].KnowsUneven = true
-	}
 	j.tick(0)
 	j.join("a", 1)
 	j.join("b", 2)
@@ -126,7 +122,6 @@ func TestTimedCheckpoints(t *testing.T) {
 		{"extra ones never move", extra, func(j *timedJob) { j.declines = 100 }, "", "too late"},
 		{"extra ones are never single", both, func(j *timedJob) { j.noCopies = true }, "81 single", ""},
 		{"a full disk", both, func(j *timedJob) { j.beats[1].Flags = roster.LowDisk }, "81", "disk of ps-2"},
-		{"an older server without shards", both, func(j *timedJob) { j.beats = append(j.beats, roster.Beat{Server: ps3}) }, "81", "ps-3 runs an older"},
 		{"a new coordinator", both, func(j *timedJob) {
 			j.trainTo(62)
 			j.restart()

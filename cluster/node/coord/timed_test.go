@@ -9,7 +9,13 @@ import (
 	"tributary/table"
 )
 
-func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
+// decline acts as if the shards had declined every step that was named for the checkpoint that is due.
+func (o *office) decline(beats ...roster.Beat) {
+	o.c.timed.misses = mostMisses
+	o.serve(longestGap, beats...)
+}
+
+func TestCheckpointAfterMovesIfShardsDecline(t *testing.T) {
 	o := running(t, func(c *Config) { c.SaveAfter = time.Minute })
 	beats := []roster.Beat{{Server: ps1}, {Server: ps2}}
 	for k := range o.c.shards.all {
@@ -19,6 +25,7 @@ func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
 		t.Fatal("the job stops too early")
 	}
 	o.serve(11*time.Second, beats...)
+	o.decline(beats...)
 	o.held(3)
 	if o.serve(time.Minute, beats...); !o.last().Move || o.last().Step != 4 || o.c.stop.givenUp {
 		t.Fatalf("want a move that waits for step 4, got %+v", o.last())
@@ -48,6 +55,7 @@ func TestRequestsDoNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 			o.c.shards.all[k].lo, o.c.shards.all[k].hi = 3, 3
 		}
 		o.serve(61*time.Second, beats...)
+		o.decline(beats...)
 		o.held(3)
 		o.serve(time.Minute, beats...)
 		if o.c.stop.currentKind() != stopToSave || o.c.stop.givenUp {
@@ -66,6 +74,7 @@ func TestRepairDoesNotWaitBehindAMoveThatOnlySaves(t *testing.T) {
 	o := replicated(t, func(c *Config) { c.SaveAfter = time.Minute })
 	o.report(3, 3)
 	o.serve(61*time.Second, beat1, beat2)
+	o.decline(beat1, beat2)
 	o.held(3)
 	o.serve(time.Minute, beat1)
 	o.placed("ps-1 ps-1", "")

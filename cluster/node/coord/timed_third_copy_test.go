@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"tributary/cluster/roster"
-	"tributary/ledger"
 )
 
 func TestThirdCopiesPostponeExtraCheckpoints(t *testing.T) {
 	j := newTimedJob(t, func(c *Config) { c.ExtraAfter, c.ThirdCopy = 30*time.Second, true })
-	j.beats = append(j.beats, roster.Beat{Server: ps3, Abilities: ledger.TimedCheckpoints, Flags: roster.Copying})
+	j.beats = append(j.beats, roster.Beat{Server: ps3, Flags: roster.Copying})
 	j.trainTo(35)
 	j.beats[2].Files = files(31, 0, 1)
 	if j.trainTo(90); j.recorded() != "31 extra" {

@@ -110,12 +110,6 @@ func ReadDecisions(dir string) ([]*ledger.Decision, error) {
 	return ds, err
 }
 
-// ReadLatestDecisions returns the decisions that follow the last gap of the journal in dir.
-func ReadLatestDecisions(dir string) ([]*ledger.Decision, error) {
-	_, ds, err := readJournal(dir)
-	return ds, err
-}
-
 // readJournal returns the last record in the file, if there is one, and the decisions after it.
 func readJournal(dir string) (missed *ledger.Record, ds []*ledger.Decision, err error) {
 	f, err := os.Open(filepath.Join(dir, DecisionsFile))

@@ -372,17 +372,15 @@ func (m *Recorder) News(since watch.Mark) watch.News {
 	return m.hist.Since(since, m.Source)
 }
 
-// KeepEvery points to the shortest interval between two writes of the history to the store.
-var KeepEvery = &keepEvery
-
-var keepEvery = 5 * time.Second
+// KeepEvery is the shortest interval between two writes of the history to the store. Tests shorten it.
+var KeepEvery = 5 * time.Second
 
 // ToKeep returns a copy of the history if it is due to be persisted, and nil otherwise. The caller reports the result
 // with [Recorder.WasKept].
 func (m *Recorder) ToKeep() *watch.History {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.unkept || time.Since(m.kept) < *KeepEvery && (!m.now.ended || m.final) {
+	if !m.unkept || time.Since(m.kept) < KeepEvery && (!m.now.ended || m.final) {
 		return nil
 	}
 	m.unkept, m.kept, m.final, m.keeping = false, time.Now(), m.now.ended, true

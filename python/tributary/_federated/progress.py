@@ -119,7 +119,7 @@ class Progress:
         self._drawn: Optional[float] = None  # when the line was last drawn
         self._round = 0  # the round in progress; 0 while the rounds of an earlier process are reported
         self._done = 0
-        self._total = 0  # An older worker does not send it.
+        self._total = 0
         self._marks: list[tuple[int, float]] = []  # rounds done and time, at the start and after the first round
         self._seconds_per_round: Optional[float] = None
         self._ended = self._began  # when the latest round ended

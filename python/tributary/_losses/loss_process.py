@@ -128,7 +128,7 @@ def ask(
         else:
             raise Lost(
                 f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): "
-                "upgrade it if it is older than this package, or try a smaller batch"
+                "try a smaller batch"
             )
     if "error" in reply:
         raise Invalid("; ".join(reply["error"].splitlines()))

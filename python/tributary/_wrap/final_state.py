@@ -9,7 +9,6 @@ from .._launch.job_queries import connected
 from ..errors import TributaryError
 from ..follower import Follower
 from ..model import own_name, unwrap
-from ..worker import PROTOCOL
 from .torch_rules import translate
 
 
@@ -38,6 +37,6 @@ def final_state_dict(job: str, connection: dict, model: torch.nn.Module, optimiz
 def _read(job: str, connection: dict, slot: str) -> dict[str, torch.Tensor]:
     """Returns a slot's tensors by name, or none if the job lacks the slot."""
     with connected(connection) as worker:
-        answer = worker.ask("load", name=job, slot=slot, as_worker=True, protocol=PROTOCOL)
+        answer = worker.ask("load", name=job, slot=slot, as_worker=True)
         reader = Follower(None, job, worker)
         return dict(reader.tensors()) if "version" in answer and reader._take(answer) else {}

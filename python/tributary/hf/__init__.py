@@ -3,6 +3,6 @@
 `from tributary.hf import Trainer` is the only change to a script. `adopt` does the same for a subclass.
 """
 
-from ._trainer import Trainer, adopt, log  # noqa: F401 (release 0.3.0 had log here)
+from ._trainer import Trainer, adopt
 
 __all__ = ["Trainer", "adopt"]

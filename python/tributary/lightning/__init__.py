@@ -7,7 +7,7 @@ from typing import Any, Optional, TypeVar
 
 from .._base.arguments import job_name
 from ..errors import Invalid
-from ._fit import ENDLESS, OWN_LOOP, Fit, log  # noqa: F401 (release 0.3.0 had these names here)
+from ._fit import Fit
 
 __all__ = ["adopt"]
 

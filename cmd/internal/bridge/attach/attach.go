@@ -23,7 +23,7 @@ import (
 
 // Protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you
 // add a request or a field.
-const Protocol = 14
+const Protocol = 15
 
 // maxLine limits a request's size in bytes. The largest requests hold a job file, or 1 MiB of rank state in base64.
 const maxLine = 4 << 20

@@ -27,7 +27,7 @@ type callLine struct {
 // call asks the parent to run some of the user's code. The parent answers with the request "return". The comment after
 // a field names the values of Method that use the field.
 type call struct {
-	// SecureSum, in a check, confirms that updates are masked. A program of an earlier release ignores a site's keys.
+	// SecureSum, in a check, confirms that updates are masked.
 	SecureSum bool `json:"secure_sum,omitempty"`
 	// Seed, Population and Rounds are the job's seed, its number of clients or nodes, and its length.
 	Seed       uint64 `json:"seed"`

@@ -31,7 +31,6 @@ type clientRequest struct {
 	Replace  bool       `json:"replace"`   // takes over from a process with the same name
 	SiteKeys *siteFiles `json:"site_keys"` // for a secure sum
 	StateDir string     `json:"state_dir"` // the folder for the client's states
-	Attaches bool       `json:"attaches"`  // The parent knows the [attachment] of a call.
 	Corrects bool       `json:"corrects"`  // The parent can apply a [correction] to its client.
 }
 

@@ -33,7 +33,7 @@ type parentHost struct {
 }
 
 func (h *parentHost) admit(context.Context, *federated.Custom) error {
-	if h.count < 0 || h.count > maxLanes {
+	if h.count < 1 || h.count > maxLanes {
 		return attach.ErrUsage.Errorf("processes=%d: want a number from 1 to %d", h.count, maxLanes)
 	}
 	return nil

@@ -41,13 +41,12 @@ func (s *correctedSite) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Ro
 	return lane.Fit(ctx, c, r)
 }
 
-// checkCorrects refuses a job whose strategy changes the local steps, unless the parent's client can follow it. An
-// older parent would ignore the corrections, and train as FedAvg does.
+// checkCorrects refuses a job whose strategy changes the local steps, unless the parent's client can follow it.
 func checkCorrects(s *job.Spec, corrects bool) error {
 	asked, err := correctionOf(s)
 	if err != nil || asked == nil || corrects {
 		return err
 	}
 	return attach.ErrUsage.Errorf("strategy: %s corrects the steps of a torch optimizer, which this client does not show: "+
-		"pass tributary.TorchClient(model, train), with a Python package later than 0.6.0", asked.Strategy)
+		"pass tributary.TorchClient(model, train)", asked.Strategy)
 }

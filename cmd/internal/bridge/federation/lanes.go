@@ -56,9 +56,6 @@ type paramsVersion struct {
 func newLanes(p *parent, n, params int) (*lanes, error) {
 	vectors := 2
 	if p.spec.ChangesLocalSteps() {
-		if n == 0 {
-			return nil, attach.ErrUsage.Errorf("the job's strategy changes the local steps, which this Python package cannot do: upgrade it")
-		}
 		vectors += correctorVectors
 	}
 	page := os.Getpagesize()

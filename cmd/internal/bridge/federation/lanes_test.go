@@ -87,14 +87,14 @@ func (p *simulatingParent) write(at int, x float32) {
 
 // fit adds the client's number to the parameter. Client c has c+1 examples, so a round adds 2.
 func (p *simulatingParent) fit(c *call) {
-	at := cmp.Or(c.Lane, &lanePlace{})
+	at := c.Lane
 	p.write(at.Trained, p.read(at.Params)+float32(c.Client))
 	p.send(`{"op":"return","lane":%d,"result":{"examples":%d}}`, at.Index, c.Client+1)
 }
 
-// The parent waits until all lanes have a call, and answers the newest first. A parent of an earlier release has no lanes.
+// The parent waits until all lanes have a call, and answers the newest first.
 func TestLanesTakeResultsInAnyOrder(t *testing.T) {
-	for _, lanes := range []int{0, 1, 4, 9} {
+	for _, lanes := range []int{1, 4, 9} {
 		p := startSimulation(t, lanes)
 		var pending []*call
 		line := p.next()

@@ -225,7 +225,7 @@ func (l *remoteLane) terms(c call) *replyTerms {
 
 // parcel returns the parts of a call.
 func (l *remoteLane) parcel(c call, states remoteStates, params []float32) (parts []pieces.Value, err error) {
-	head := remoteCall{Method: c.Method, Round: c.Round, States: states, Timeout: &l.sites.parent.spec.Timeouts.Step}
+	head := remoteCall{Method: c.Method, Round: c.Round, States: states, Timeout: l.sites.parent.spec.Timeouts.Step}
 	if head.Config, err = json.Marshal(c.Config); err != nil {
 		return nil, err
 	}

@@ -85,8 +85,7 @@ func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error)
 	s.params = len(c.Initial)
 	c.Reachable = func(site int) bool { return s.hub.Reachable(site) } // The hub exists before the first round.
 	rec := *c.Record
-	rec.Spec = new(*spec)
-	rec.Spec.Federated.Rounds = max(spec.Federated.Rounds, 1) // A site of release 0.8.0 refuses zero rounds.
+	rec.Spec = spec
 	rec.FrozenDigests = s.request.FrozenDigests
 	g := greeting{Script: s.request.ForSites}
 	if g.Record, err = rec.Encode(); err != nil {

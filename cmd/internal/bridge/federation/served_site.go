@@ -29,12 +29,9 @@ type servedSite struct {
 
 // joinScript takes part in a job whose server is a script, and writes the final parameters to shared memory.
 func (p *parent) joinScript(ctx context.Context, q *clientRequest) (err error) {
-	switch {
-	case q.SiteKeys != nil:
+	if q.SiteKeys != nil {
 		return attach.ErrUsage.Errorf("the server of job %q is a script, which would see this site's updates unmasked: "+
 			"a site with key= joins only a job with secure_sum, which tributary.submit creates", q.Name)
-	case !q.Attaches:
-		return attach.ErrUsage.Errorf("the server of job %q is tributary.run_server: upgrade the Python package at this site", q.Name)
 	}
 	link, text, err := sitelink.Join(ctx, sitelink.LinkOptions{Conn: p.Control, Job: q.Name, Site: p.Name, Number: q.Client,
 		Replace: q.Replace, Patience: p.Patience, OnWait: p.Conn.Waiting})
@@ -135,7 +132,7 @@ func (s *servedSite) answer(ctx context.Context, next *sitelink.Call) (final boo
 		}
 		return false, err
 	}
-	return false, fmt.Errorf("the script calls the method %.40q: upgrade tributary at this site", head.Method)
+	return false, fmt.Errorf("the script calls the unknown method %.40q", head.Method)
 }
 
 // run lets the client train or evaluate, and returns the parts of the reply.
@@ -151,9 +148,7 @@ func (s *servedSite) run(ctx context.Context, head *remoteCall, parts [][]byte) 
 		}
 	}
 	lane := s.lanes.all[0]
-	if head.Timeout != nil {
-		s.parent.spec.Timeouts.Step = *head.Timeout
-	}
+	s.parent.spec.Timeouts.Step = head.Timeout
 	stop := s.limitTime(head.Round)
 	reply.callResult, err = lane.call(ctx, c, lane.params)
 	stop()

@@ -32,7 +32,7 @@ type simulationOptions struct {
 	Central bool   `json:"central"` // whether the parent evaluates the model after a round
 	// HooksClass is the name of the class of the user's hooks, which labels the run.
 	HooksClass string `json:"hooks_class"`
-	// Lanes is the number of calls of clients that the parent takes at a time. With 0, those calls have no [lane].
+	// Lanes is the number of calls of clients that the parent takes at a time.
 	Lanes      int  `json:"lanes"`
 	Repeatable bool `json:"repeatable"` // see [federated.Custom.Repeatable]
 }

@@ -44,8 +44,8 @@ type remoteCall struct {
 	Config json.RawMessage `json:"config,omitempty"`
 	Pull   float64         `json:"pull,omitempty"` // see [correction]
 	States remoteStates    `json:"states"`
-	// Timeout is timeouts.step, which a resume may have changed since the greeting. A script of release 0.7.0 omits it.
-	Timeout *job.Duration `json:"timeout,omitempty"`
+	// Timeout is timeouts.step, which a resume may have changed since the greeting.
+	Timeout job.Duration `json:"timeout,omitempty"`
 }
 
 // remoteReply is the head of a site's reply.

@@ -185,7 +185,7 @@ func (f *formula) compute(q *request) (out []matrix, err error) {
 		}
 		return out, nil
 	}
-	return nil, fmt.Errorf("unknown request %q: upgrade the program worker", q.Op)
+	return nil, fmt.Errorf("unknown request %q: install the package and its program worker from the same release", q.Op)
 }
 
 // evaluate returns the loss, then a gradient or a vector-Hessian product for each column in q.By, then the new values

@@ -5,14 +5,14 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/internal/pieces"
+	"tributary/protocol"
 )
 
 // redirect answers a Join, with which every site begins. Only a site that knows the error code goes on with Attend, so
 // the text is for all other processes.
 func (h *Hub) redirect(m *wire.Message) {
 	h.send(m.Worker, &wire.Header{Kind: wire.Welcome, Job: h.opts.Job, Worker: m.Worker, Seq: m.Seq, Code: wire.ErrScripted,
-		Text: "the job's server is tributary.run_server, which only tributary.run_client can join; " +
-			"if this site runs that, upgrade tributary here"}, nil)
+		Text: "the job's server is tributary.run_server, which only tributary.run_client can join"}, nil)
 }
 
 // attend answers a site's heartbeat, and offers the parcel that its process lacks.
@@ -64,11 +64,14 @@ func (h *Hub) leave(s *seat, cause string) {
 
 // refusal returns the reason why the process that has sent m cannot have the seat s, which is nil for an unknown name.
 func (h *Hub) refusal(s *seat, m *wire.Message) (wire.Code, string) {
+	otherVersion := protocol.CheckProtocol(fmt.Sprintf("site %q", m.Worker), "the script that is the server", int(m.Count))
 	switch {
 	case m.Submission != 0 && m.Submission != h.opts.Run:
 		return wire.ErrUnknownJob, "another run has this name now"
-	case m.Count != version || m.Incarnation == 0:
-		return wire.ErrForbidden, fmt.Sprintf("%q has version %d of the messages, and the script has %d: upgrade tributary where it is older", m.Worker, m.Count, version)
+	case otherVersion != nil:
+		return wire.ErrForbidden, otherVersion.Error()
+	case m.Incarnation == 0:
+		return wire.ErrForbidden, "the heartbeat names no process"
 	case s == nil:
 		return wire.ErrForbidden, fmt.Sprintf("%q is not among the sites of run_server: use a name from its argument sites=, or append this one there and resume the run", m.Worker)
 	case m.Rank != 0 && int(m.Rank-1) != s.number:

@@ -191,7 +191,7 @@ func (l *Link) tick() {
 func (l *Link) attend() {
 	h := l.header()
 	h.Kind = wire.Attend
-	h.Count = version
+	h.Count = wire.Version
 	if l.opts.Number != nil {
 		h.Rank = uint32(min(*l.opts.Number, 1<<31)) + 1
 	}

@@ -14,9 +14,6 @@ import (
 	"tributary/comm/wire"
 )
 
-// version is the version of the messages, and of the contents of the parcels. Both sides need the same one.
-const version = 1
-
 const (
 	// beatEvery is the interval of a site's heartbeats, which also repair lost offers.
 	beatEvery = 500 * time.Millisecond

@@ -3,7 +3,6 @@ package training
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"tributary/job"
@@ -15,7 +14,7 @@ var fourMachines = Machines{Count: 4, Processes: 8, Bundle: 8, Ranks: 32}
 func fourServers(memory int64) candidates {
 	c := make(candidates, 4)
 	for i := range c {
-		c[i].Name, c[i].Memory, c[i].Format = fmt.Sprint("m", i), memory, job.MaxFormat()
+		c[i].Name, c[i].Memory = fmt.Sprint("m", i), memory
 	}
 	return c
 }
@@ -38,7 +37,7 @@ func fitted(c candidates, m Machines, q *Description, spec *job.Spec) (rec *job.
 	warn := func(text string) { warnings += text }
 	rec = m.newRecord(spec, q, warn)
 	rec.BFloat16 = q.bfloat16In(rec)
-	rec = c.fit(rec, m, q, warn)
+	rec = c.fit(rec, m, q)
 	rec.Servers = len(c)
 	return rec, warnings
 }
@@ -92,8 +91,8 @@ func TestDefaultsCostNoServer(t *testing.T) {
 
 func TestJobsThatStayFloat32(t *testing.T) {
 	for name, c := range map[string]struct {
-		fields, warning string
-		change          func(candidates, *Machines, *Description)
+		fields string
+		change func(candidates, *Machines, *Description)
 	}{
 		"named":         {fields: `"encoding":"f32",`},
 		"named by path": {fields: `"encoding.pull":"f32",`},
@@ -102,9 +101,6 @@ func TestJobsThatStayFloat32(t *testing.T) {
 		"float32":       {change: func(_ candidates, _ *Machines, q *Description) { q.BFloat16 = nil }},
 		"DiLoCo":        {change: func(_ candidates, _ *Machines, q *Description) { q.OuterSteps = true }},
 		"one machine":   {change: func(_ candidates, m *Machines, _ *Description) { m.Count = 1 }},
-		"older server": {warning: "the program on m2 is older", change: func(c candidates, m *Machines, _ *Description) {
-			c[2].Format, m.Batches = 11, 2
-		}},
 	} {
 		servers, m := fourServers(256e9), fourMachines
 		q, spec := largeScript(t, c.fields)
@@ -112,7 +108,7 @@ func TestJobsThatStayFloat32(t *testing.T) {
 			c.change(servers, &m, q)
 		}
 		rec, warnings := fitted(servers, m, q, spec)
-		if rec.Spec.Encoding.IsNative() || !rec.ReadableBy(11) || !strings.Contains(warnings, c.warning) || c.warning == "" && warnings != "" {
+		if rec.Spec.Encoding.IsNative() || warnings != "" {
 			t.Errorf("%s: the encoding is %v, with the warnings %q", name, rec.Spec.Encoding, warnings)
 		}
 	}
@@ -155,7 +151,7 @@ func TestWhichJobsRoundTheirAggregate(t *testing.T) {
 			servers := fourServers(memory)
 			q, spec := largeScript(t, c.fields)
 			rec, warnings := fitted(servers, m, q, spec)
-			if got := rec.Spec.RoundAggregate; got != c.want || rec.ReadableBy(12) == c.want || warnings != "" {
+			if got := rec.Spec.RoundAggregate; got != c.want || warnings != "" {
 				t.Errorf("%+v with %d bytes: got %t, with the warnings %q", c, memory, got, warnings)
 			}
 		}

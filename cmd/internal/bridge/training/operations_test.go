@@ -38,7 +38,7 @@ func TestAdmit(t *testing.T) {
 		want    string
 	}{
 		{"offline", Options{Offline: true}, nil, true, "version"},
-		{"before open", Options{}, nil, true, "arguments awaited board delete describe experiment follow load lookup open states stop version watch"},
+		{"before open", Options{}, nil, true, "awaited board delete describe experiment follow load lookup open states stop version watch"},
 		{"after open", Options{}, &client.Worker{}, false, "post posts"},
 		{"a worker's file", workerFile, &client.Worker{}, false, "delete finish post posts stop"},
 	} {

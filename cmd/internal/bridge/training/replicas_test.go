@@ -104,23 +104,6 @@ func TestDefaultReplicas(t *testing.T) {
 	}
 }
 
-func TestDefaultReplicasBesideAnOlderServer(t *testing.T) {
-	for _, c := range []struct {
-		fields string
-		format int
-		want   bool
-	}{{`"encoding":"f32",`, 12, true}, {`"encoding":"f32",`, 11, false}, {"", 12, false}} {
-		servers, m := fourServers(256e9), fourMachines
-		servers[2].Format, m.Servers = c.format, 4
-		q, spec := largeScript(t, c.fields)
-		rec, _ := fitted(servers, m, q, spec)
-		rec = servers.withDefaultReplicas(rec, m, q)
-		if rec.Spec.HasBackups() != c.want || rec.Spec.RoundAggregate || !rec.ReadableBy(c.format) {
-			t.Errorf("%+v: the job has replicas %d and round_aggregate %t", c, rec.Spec.Replicas, rec.Spec.RoundAggregate)
-		}
-	}
-}
-
 // A job keeps its replicas for life, so it must get those of a full start.
 func TestDefaultReplicasCountAbsentMachines(t *testing.T) {
 	servers, m := fourServers(256e9)[:2], fourMachines

@@ -12,8 +12,8 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/internal/bubble"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/protocol"
 )
 
 func TestNewJobWaitsForTheServersOfItsList(t *testing.T) {
@@ -21,7 +21,7 @@ func TestNewJobWaitsForTheServersOfItsList(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			auth := authority.NewMemory(nil)
 			lease := func(name string) {
-				if _, err := auth.Lease(t.Context(), admin.NodePrefix+name, []byte(plan.Own().String()), time.Hour); err != nil {
+				if _, err := auth.Lease(t.Context(), admin.NodePrefix+name, []byte(protocol.OwnVersions().String()), time.Hour); err != nil {
 					t.Error(err)
 				}
 			}
@@ -55,7 +55,7 @@ func TestScriptWaitsForSlowStore(t *testing.T) {
 	for slowFor, want := range map[time.Duration]error{2 * time.Minute: nil, time.Hour: authority.ErrUnavailable} {
 		bubble.Test(t, func(t *testing.T) {
 			auth := slowStore{authority.NewMemory(nil), time.Now().Add(slowFor)}
-			if _, err := auth.Lease(t.Context(), admin.NodePrefix+"ps-1", []byte(plan.Own().String()), time.Hour); err != nil {
+			if _, err := auth.Lease(t.Context(), admin.NodePrefix+"ps-1", []byte(protocol.OwnVersions().String()), time.Hour); err != nil {
 				t.Fatal(err)
 			}
 			var told bytes.Buffer

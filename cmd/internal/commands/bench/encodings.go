@@ -14,6 +14,7 @@ import (
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/measure"
 	"tributary/worker"
 )
 
@@ -52,8 +53,10 @@ func (c *benchEncodingsCmd) Run(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", data, text, err)
 			}
-			fmt.Fprintf(os.Stderr, "%s, %s: %d bytes a step, %.2f ± %.2f %%, loss %.4f ± %.4f\n", data, text, bytes, 100*s.MeanAccuracy, 100*s.SpreadAccuracy, s.MeanTestLoss, s.SpreadTestLoss)
-			fmt.Fprintf(w, "%s\t%s\t%d\t%.3f\t%.2f ± %.2f %%\t%.4f ± %.4f\t\n", data, text, bytes, float64(bytes)/float64(first), 100*s.MeanAccuracy, 100*s.SpreadAccuracy, s.MeanTestLoss, s.SpreadTestLoss)
+			accuracy, accuracySpread := s.Of(measure.Accuracy)
+			loss, lossSpread := s.Of(measure.TestLoss)
+			fmt.Fprintf(os.Stderr, "%s, %s: %d bytes a step, %.2f ± %.2f %%, loss %.4f ± %.4f\n", data, text, bytes, 100*accuracy, 100*accuracySpread, loss, lossSpread)
+			fmt.Fprintf(w, "%s\t%s\t%d\t%.3f\t%.2f ± %.2f %%\t%.4f ± %.4f\t\n", data, text, bytes, float64(bytes)/float64(first), 100*accuracy, 100*accuracySpread, loss, lossSpread)
 		}
 	}
 	return w.Flush()

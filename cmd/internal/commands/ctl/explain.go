@@ -59,7 +59,7 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 	if saved != nil {
 		return c.explain(saved.Record, nil)
 	}
-	return c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
+	return c.WithAnyCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Of)
 		if err != nil {
 			return err

@@ -35,7 +35,7 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 	if len(at.runs) > 0 {
 		return c.listRuns(ctx, at.runs)
 	}
-	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+	return c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		recs, all, err := pollJobs(ctx, link, a)
 		if recs == nil && err != nil {
 			return err
@@ -43,7 +43,7 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 		if c.JSON {
 			told := make([]StatusJSON, len(all))
 			for i, s := range all {
-				told[i] = statusJSON(s)
+				told[i] = StatusJSON{Status: s}
 			}
 			return errors.Join(err, json.NewEncoder(cli.Out).Encode(told))
 		}

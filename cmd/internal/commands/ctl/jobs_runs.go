@@ -28,7 +28,7 @@ func (c *JobsCmd) listRuns(ctx context.Context, runs []*localrun.Run) error {
 		statuses, err := c.statusesOfRun(ctx, run)
 		failed = errors.Join(failed, err)
 		for _, s := range statuses {
-			all = append(all, jobOfRun{statusJSON(s), run.Dir})
+			all = append(all, jobOfRun{StatusJSON{Status: s}, run.Dir})
 		}
 	}
 	if c.JSON {
@@ -77,7 +77,7 @@ func (c *JobsCmd) askRun(ctx context.Context, run *localrun.Run) (all []watch.St
 	}
 	ctx, cancel := run.WhileActive(ctx)
 	defer cancel()
-	err = flags.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
+	err = flags.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
 		_, all, err = pollJobs(ctx, link, a)
 		return err
 	})

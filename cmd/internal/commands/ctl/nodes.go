@@ -110,7 +110,7 @@ func (c *NodesCmd) records(ctx context.Context) (recs []placedJob, servers []adm
 		defer cancel()
 		ctx = limited
 	}
-	err = c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
+	err = c.WithAnyCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
 		var serr error
 		all, rerr := admin.Jobs(ctx, a)
 		for _, r := range all {

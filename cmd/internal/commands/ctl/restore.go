@@ -73,7 +73,7 @@ func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Autho
 	if err != nil {
 		return nil, err
 	}
-	all, err := admin.PlanRestoreFrom(ctx, admin.NATSRequester(link.NATS()), a, servers, c.Jobs...)
+	all, err := admin.PlanRestore(ctx, admin.NATSRequester(link.NATS()), a, servers, c.Jobs...)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (c *StatusCmd) printHalted(err error) error {
 		return err
 	}
 	if c.JSON {
-		return json.NewEncoder(cli.Out).Encode(statusJSON(watch.Status{Job: c.Job, State: watch.Halted, Reason: lost.Explain()}))
+		return json.NewEncoder(cli.Out).Encode(StatusJSON{Status: watch.Status{Job: c.Job, State: watch.Halted, Reason: lost.Explain()}})
 	}
 	_, err = fmt.Fprintln(cli.Out, lost)
 	return err

@@ -57,45 +57,46 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		}
 		return c.printSaved(s, at.ended)
 	}
-	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+	return c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil && stands {
 			return c.printStanding(cli.Out, reported)
 		} else if err != nil {
 			return c.printUnstored(ctx, link, err)
 		}
-		usage := make(chan []checkpoint.Usage, 1) // A silent server delays both requests, so they run together.
+		usage := make(chan []checkpoint.Usage, 1) // A silent server or store delays all requests, so they run together.
 		go func() { usage <- askUsage(ctx, admin.NATSRequester(link.NATS()), a, c.Job) }()
+		versions := make(chan error, 1)
+		go func() { versions <- admin.CheckCluster(ctx, a) }()
 		s := follow.NewPoller(link, rec).Status(ctx)
 		err = admin.CountCopies(ctx, link.NATS(), a, &s)
 		s.MissingRoutes = comm.MissingRoutes(ctx, link.NATS())
 		absence.AddTo(&s)
 		left := largeLeftBehind(<-usage)
+		otherVersion := <-versions
 		if c.JSON {
-			out := statusJSON(s)
-			out.LeftBehind = left
+			out := StatusJSON{Status: s, LeftBehind: left}
+			if otherVersion != nil {
+				out.OtherVersion = otherVersion.Error()
+			}
 			return errors.Join(err, json.NewEncoder(cli.Out).Encode(out))
+		}
+		if otherVersion != nil {
+			fmt.Fprintln(cli.Out, otherVersion)
 		}
 		return errors.Join(err, c.print(cli.Out, &s, rec, left))
 	})
 }
 
-// StatusJSON is the output of `tributary status --json`: the status, plus the fields that earlier releases printed.
+// StatusJSON is the output of `tributary status --json`.
 type StatusJSON struct {
 	watch.Status
-	Since float64 `json:"waiting_seconds,omitempty"` // repeats WaitingFor.Seconds, for older scripts
 	// KeptSteps are the steps of the retained checkpoints of a run that has ended.
 	KeptSteps []uint64 `json:"kept_steps,omitempty"`
 	// LeftBehind is set if the job's folders of that name take more than its checkpoints.
 	LeftBehind *LeftBehind `json:"left_behind,omitempty"`
-}
-
-func statusJSON(s watch.Status) StatusJSON {
-	old := StatusJSON{Status: s}
-	if s.WaitingFor != nil {
-		old.Since = s.WaitingFor.Seconds
-	}
-	return old
+	// OtherVersion names the live servers that have another protocol than this program, and says what to upgrade.
+	OtherVersion string `json:"other_version,omitempty"`
 }
 
 // statusWords are a job's words for a step and for a rank.
@@ -183,7 +184,7 @@ func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 	}
 	left := largeLeftBehind(run.Usage(s.Job))
 	if c.JSON {
-		out := statusJSON(s)
+		out := StatusJSON{Status: s}
 		out.KeptSteps = history.KeptSteps()
 		out.LeftBehind = left
 		return json.NewEncoder(cli.Out).Encode(out)

@@ -29,7 +29,7 @@ func TestStatusShowsBackups(t *testing.T) {
 			t.Errorf("want %q once in:\n%s", want, &out)
 		}
 	}
-	b, err := json.Marshal(statusJSON(s))
+	b, err := json.Marshal(StatusJSON{Status: s})
 	if err != nil || !strings.Contains(string(b), `"failovers":2`) || !strings.Contains(string(b), `"node":"ps-1","backup":"ps-3"`) {
 		t.Errorf("JSON %s, %v", b, err)
 	}

@@ -39,7 +39,7 @@ func largeLeftBehind(folders []checkpoint.Usage) *LeftBehind {
 // usagePatience is how long the status waits for a server to measure its folder.
 const usagePatience = time.Second
 
-// askUsage returns the disk usage of a job on each server. It is zero for one that is silent, or older than 0.10.0.
+// askUsage returns the disk usage of a job on each server. It is zero for one that is silent.
 func askUsage(ctx context.Context, ask admin.Requester, a authority.Authority, job string) []checkpoint.Usage {
 	ctx, cancel := context.WithTimeout(ctx, usagePatience)
 	defer cancel()

@@ -34,7 +34,7 @@ func (c *StatusCmd) onReplacement() (_ watch.Status, is bool) {
 // printStanding prints the status of a stalled job, which the store cannot describe.
 func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	if c.JSON {
-		return json.NewEncoder(out).Encode(statusJSON(s))
+		return json.NewEncoder(out).Encode(StatusJSON{Status: s})
 	}
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if s.Steps == 0 { // This machine has no record of the job.
@@ -48,9 +48,8 @@ func (c *StatusCmd) printStanding(out io.Writer, s watch.Status) error {
 	return w.Flush()
 }
 
-// stalled replaces the state of a job that waits for absent machines, except in JSON. Users' scripts look for
-// "standing still".
-const stalled = "stalled (standing still)"
+// stalled replaces the state of a job that waits for absent machines, except in JSON.
+const stalled = "stalled"
 
 func stateInWords(s *watch.Status) string {
 	if s.Stands() || len(s.NeededMachines) > 0 {

@@ -28,7 +28,7 @@ func TestStatusOfAJobThatStands(t *testing.T) {
 	for _, c.JSON = range []bool{false, true} {
 		err = errors.Join(err, c.printStanding(&out, s))
 	}
-	for _, want := range []string{"fit: stalled (standing still), step 7 of 9", "waiting for  b and c", wait.Hint, `"state":"unknown"`, `"needed_machines":["b","c"]`} {
+	for _, want := range []string{"fit: stalled, step 7 of 9", "waiting for  b and c", wait.Hint, `"state":"unknown"`, `"needed_machines":["b","c"]`} {
 		if err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s%v", want, &out, err)
 		}
@@ -62,7 +62,7 @@ func TestStatusOnAWaitingReplacement(t *testing.T) {
 			must(t, c.printStanding(&got, s))
 		}
 		if job != "" {
-			want.WriteString("job          " + job + ": stalled (standing still)\nwaiting for  b and c")
+			want.WriteString("job          " + job + ": stalled\nwaiting for  b and c")
 		}
 		if !strings.HasPrefix(got.String(), want.String()) || (got.Len() == 0) != (job == "") || strings.Contains(got.String(), "checkpoint") {
 			t.Errorf("status %s prints %q, want %q", line, &got, &want)

@@ -59,7 +59,7 @@ func readStudy(dir string) (studyStatus, error) {
 	file, _ := os.ReadFile(filepath.Join(dir, rundir.SiteStatusFile)) // A simulation has no sites.
 	sites := rundir.ParseSiteStatus(file, s.State == watch.Running)
 	s.WaitingFor = sites.Wait(time.Now())
-	return studyStatus{statusJSON(s), sites.Sites}, nil
+	return studyStatus{StatusJSON{Status: s}, sites.Sites}, nil
 }
 
 // printStudy prints the status of the study in the folder that the argument names.

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"encoding/json"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,24 +8,6 @@ import (
 	"tributary/job"
 	"tributary/watch"
 )
-
-// The JSON still has the duration of a wait in the field that commit 84be7ef used.
-func TestWaitingSeconds(t *testing.T) {
-	b, err := json.Marshal(statusJSON(watch.Status{Job: "a", WaitingFor: &watch.Wait{Seconds: 1.5}}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var s struct {
-		Job     string
-		Waiting float64 `json:"waiting_seconds"`
-		For     struct {
-			Seconds float64
-		} `json:"waiting_for"`
-	}
-	if err := json.Unmarshal(b, &s); err != nil || s.Job != "a" || s.Waiting != 1.5 || s.For.Seconds != 1.5 {
-		t.Errorf("%s reads as %+v, %v", b, s, err)
-	}
-}
 
 func TestStatusShowsShardsOnlyWhenNeeded(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -160,7 +160,7 @@ func checkVersion(r *report, s admin.Server) {
 		r.add(failure, "version", "", "%v", err)
 	case s.Release != cli.Release():
 		r.add(warning, "version", s.Name, "it runs %s and this program is %s; they are compatible, but install one release everywhere",
-			cmp.Or(s.Release, "an earlier release"), cli.Release())
+			cmp.Or(s.Release, "an unknown release"), cli.Release())
 	default:
 		r.add(passed, "version", s.Name, "%s, like this program", s.Release)
 	}
@@ -180,9 +180,6 @@ func (c *checker) checkServer(ctx context.Context, r *report, nc *nats.Conn, nam
 		return
 	case !health.OK:
 		r.add(failure, "servers", name, "one of its connections to the broker is down; run tributary doctor on its machine")
-	case health.Time.IsZero():
-		r.add(skipped, "servers", name, "its release reports neither its clock nor its direct port; upgrade it")
-		return
 	}
 	// The server read its clock between sent and received, so only a time outside that interval shows an offset.
 	if offset := max(health.Time.Sub(received), sent.Sub(health.Time)); offset > maxClockOffset {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/measure"
 )
 
 // The summary of runs with different seeds includes those that have finished, and a stopped run resumes with the
@@ -35,7 +37,7 @@ func TestSimulateSeeds(t *testing.T) {
 		return s
 	}
 	want := sum()
-	if len(want.Seeds) != 3 || want.SpreadAccuracy == 0 {
+	if _, deviation := want.Of(measure.Accuracy); len(want.Seeds) != 3 || deviation == 0 {
 		t.Errorf("summed up %+v", want)
 	}
 	// Pretend that the second run was killed before it saved anything.
@@ -52,7 +54,7 @@ func TestSimulateSeeds(t *testing.T) {
 	if err := (&Cmd{Resume: dir, Plain: true}).Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := sum(); got.MeanAccuracy != want.MeanAccuracy || got.SpreadTestLoss != want.SpreadTestLoss {
+	if got := sum(); !reflect.DeepEqual(got, want) {
 		t.Errorf("resumed: %+v, want %+v", got, want)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/measure"
 )
 
 // A run resumes from its checkpoint with other settings. Settings that only concern its operation leave the result
@@ -46,8 +47,8 @@ func TestResumeWithOtherSettings(t *testing.T) {
 				}
 			}
 			got, unchanged := rundir.ReadSummary(dir), rundir.ReadSummary(whole)
-			if got.Step != unchanged.Step || (*got.TestLoss != *unchanged.TestLoss) != c.differs {
-				t.Errorf("step %d with a loss of %v, and unchanged step %d with %v; want a difference: %v", got.Step, *got.TestLoss, unchanged.Step, *unchanged.TestLoss, c.differs)
+			if got.Step != unchanged.Step || (got.Value(measure.TestLoss) != unchanged.Value(measure.TestLoss)) != c.differs {
+				t.Errorf("step %d with a loss of %v, and unchanged step %d with %v; want a difference: %v", got.Step, got.Value(measure.TestLoss), unchanged.Step, unchanged.Value(measure.TestLoss), c.differs)
 			}
 		})
 	}

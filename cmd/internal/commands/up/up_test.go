@@ -16,6 +16,7 @@ import (
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
+	"tributary/measure"
 )
 
 // Commands that begin within the same second never share a folder.
@@ -128,8 +129,8 @@ func TestResumeLonger(t *testing.T) {
 		t.Errorf("the job file is not that of the longer job:\n%s", read(t, filepath.Join(dir, rundir.JobFile)))
 	}
 	a, b := rundir.ReadSummary(dir), rundir.ReadSummary(whole)
-	if a.Step != 10 || *a.TestLoss != *b.TestLoss {
-		t.Errorf("made longer it came to step %d with a loss of %v, want 10 and %v", a.Step, *a.TestLoss, *b.TestLoss)
+	if a.Step != 10 || a.Value(measure.TestLoss) != b.Value(measure.TestLoss) {
+		t.Errorf("made longer it came to step %d with a loss of %v, want 10 and %v", a.Step, a.Value(measure.TestLoss), b.Value(measure.TestLoss))
 	}
 }
 
@@ -178,10 +179,10 @@ func TestSeeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	one, two := rundir.ReadSummary(filepath.Join(dir, "seed-1")), rundir.ReadSummary(filepath.Join(dir, "seed-2"))
-	if one.Seed != 1 || two.Seed != 2 || one.TestLoss == two.TestLoss {
+	if one.Seed != 1 || two.Seed != 2 || one.Value(measure.TestLoss) == two.Value(measure.TestLoss) {
 		t.Errorf("two seeds: %+v, %+v", one, two)
 	}
-	if text := string(read(t, filepath.Join(dir, rundir.SummaryFile))); !strings.Contains(text, "mean_accuracy") {
+	if text := string(read(t, filepath.Join(dir, rundir.SummaryFile))); !strings.Contains(text, `"deviation"`) {
 		t.Errorf("no mean in %s", text)
 	}
 	read(t, filepath.Join(dir, rundir.CurvesFile))

@@ -89,7 +89,18 @@ func CommandSuffix(s *job.Spec) string {
 }
 
 // WithCluster connects to the cluster, calls f with a context that expires after c.Timeout, and disconnects.
+// It refuses a cluster in which a server has another protocol than this program.
 func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, *cli.Link, authority.Authority) error) error {
+	return c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		if err := admin.CheckCluster(ctx, a); err != nil {
+			return err
+		}
+		return f(ctx, link, a)
+	})
+}
+
+// WithAnyCluster is like [ClusterFlags.WithCluster] for a command that only reports, whatever versions the servers have.
+func (c *ClusterFlags) WithAnyCluster(ctx context.Context, f func(context.Context, *cli.Link, authority.Authority) error) error {
 	log := cli.Log{Level: "error"}.New()
 	link, err := c.Connect(ctx, "tributary command", log)
 	if err != nil {

@@ -141,7 +141,7 @@ func MeasuresLine(all []measure.Value, of string) string {
 func (o *Model) SaveSummary(path string, s *watch.Status, took time.Duration) error {
 	return rundir.SaveJSON(path, rundir.Summary{
 		Job: s.Job, State: s.State, Step: o.Step, Steps: s.Steps, Timeline: o.Timeline, Numerics: o.Pipeline.Spec.Numerics(),
-		Digest: o.Digest(), Measures: o.Measures, Classified: rundir.ClassifierMeasures(o.Measures), Baseline: o.Baseline,
+		Digest: o.Digest(), Measures: o.Measures, Baseline: o.Baseline,
 		Seconds: took.Seconds(), Parameters: o.Pipeline.Layout.P, Seed: o.Pipeline.Spec.Seed, Privacy: o.Privacy, Consensus: s.Consensus,
 	})
 }

@@ -18,7 +18,6 @@ import (
 type SeedStats struct {
 	Seeds    []uint64 `json:"seeds"`
 	Measures []varied `json:"measures"` // the main metric first
-	*ClassifiedSeeds
 }
 
 // varied holds the values of a metric, one for each seed.
@@ -27,17 +26,6 @@ type varied struct {
 	Values    []float64 `json:"values"`
 	Mean      float64   `json:"mean"`
 	Deviation float64   `json:"deviation"` // the sample standard deviation
-}
-
-// ClassifiedSeeds holds the measures of classifiers across seeds, under the JSON names that the first release used.
-type ClassifiedSeeds struct {
-	Accuracy []float64 `json:"accuracy"`
-	TestLoss []float64 `json:"test_loss"`
-	// The Mean fields are means over the seeds, and the Spread fields are sample standard deviations.
-	MeanAccuracy   float64 `json:"mean_accuracy"`
-	SpreadAccuracy float64 `json:"spread_accuracy"`
-	MeanTestLoss   float64 `json:"mean_test_loss"`
-	SpreadTestLoss float64 `json:"spread_test_loss"`
 }
 
 // Add records the measures of the run with the given seed.
@@ -51,16 +39,20 @@ func (s *SeedStats) Add(seed uint64, all []measure.Value) {
 	}
 }
 
+// Of returns the mean and the standard deviation of a measure in a saved summary, or zeros if it has none.
+func (s *SeedStats) Of(m measure.Measure) (mean, deviation float64) {
+	for _, v := range s.Measures {
+		if v.Name == m.Name {
+			return v.Mean, v.Deviation
+		}
+	}
+	return 0, 0
+}
+
 func (s *SeedStats) sum() {
-	of := map[string]varied{}
 	for i := range s.Measures {
 		m := &s.Measures[i]
 		m.Mean, m.Deviation = stat.MeanStdDev(m.Values, nil)
-		of[m.Name] = *m
-	}
-	if a, ok := of[measure.Accuracy.Name]; ok {
-		l := of[measure.TestLoss.Name]
-		s.ClassifiedSeeds = &ClassifiedSeeds{a.Values, l.Values, a.Mean, a.Deviation, l.Mean, l.Deviation}
 	}
 }
 

@@ -68,7 +68,7 @@ func (j *SavedJob) restore(ctx context.Context, name string) error {
 		}
 		names = append(names, filepath.Base(dir))
 	}
-	all, err := admin.PlanRestoreFrom(ctx, j.ask, j.store, names)
+	all, err := admin.PlanRestore(ctx, j.ask, j.store, names)
 	if err != nil {
 		return err
 	}

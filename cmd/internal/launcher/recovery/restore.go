@@ -306,9 +306,9 @@ func (r *Restorer) awaitLeavers(ctx context.Context) error {
 // planWith asks the given servers, and repeats that after an error for as long as a failed machine can go unnoticed. A
 // server that has just started may be ready before the other brokers know its subscriptions.
 func (r *Restorer) planWith(ctx context.Context, folders *survey, servers []string) ([]admin.Restoration, error) {
-	all, err := admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+	all, err := admin.PlanRestore(ctx, folders.ask, r.c.Store, servers)
 	for end := time.Now().Add(2 * machines.Silence); err != nil && time.Now().Before(end) && admin.Sleep(ctx, 4*retryEvery); {
-		all, err = admin.PlanRestoreFrom(ctx, folders.ask, r.c.Store, servers)
+		all, err = admin.PlanRestore(ctx, folders.ask, r.c.Store, servers)
 	}
 	return all, err
 }

@@ -39,7 +39,7 @@ func SaveSimulation(dir string, r Simulation) (Summary, error) {
 	s := Summary{
 		Job: spec.Name, State: watch.Finished, Step: r.Last.Round, Steps: spec.StepCount(),
 		Timeline: 1, Numerics: spec.Numerics(), Digest: checkpoint.Digest(r.Params), Measures: r.Measures, Baseline: r.Baseline,
-		Classified: ClassifierMeasures(r.Measures), Seconds: r.Took.Seconds(), Parameters: r.Layout.P, Seed: spec.Seed, Privacy: r.Last.Privacy,
+		Seconds: r.Took.Seconds(), Parameters: r.Layout.P, Seed: spec.Seed, Privacy: r.Last.Privacy,
 	}
 	if s.Step < s.Steps && !r.Ended || r.Interrupted {
 		s.State = watch.Stopped

@@ -35,26 +35,11 @@ type Summary struct {
 	Extensible bool `json:"extensible,omitempty"`
 }
 
-// Classified holds a classifier's test measures under the JSON names that the first release used. Summaries of other
-// models omit it. What was not measured is nil.
+// Classified holds the test measures in a stored summary that has no list of measures. Nothing writes it.
 type Classified struct {
 	Accuracy    *float64 `json:"accuracy"`
 	TestLoss    *float64 `json:"test_loss"`
 	Calibration *float64 `json:"calibration_error"`
-}
-
-// ClassifierMeasures picks accuracy, test loss and calibration from a list. It returns nil if accuracy is missing.
-func ClassifierMeasures(all []measure.Value) *Classified {
-	pick := func(m measure.Measure) *float64 {
-		if x, ok := measure.Find(all, m.Name); ok {
-			return &x
-		}
-		return nil
-	}
-	if pick(measure.Accuracy) == nil {
-		return nil
-	}
-	return &Classified{Accuracy: pick(measure.Accuracy), TestLoss: pick(measure.TestLoss), Calibration: pick(measure.Calibration)}
 }
 
 // AllMeasures returns the model's measures. For a summary from an earlier release, it builds them from the classifier's

@@ -11,7 +11,7 @@ import threading
 from multiprocessing.connection import Connection
 
 from ..lanes import Lane
-from ..state_files import OLD_WORKER, CallState
+from ..state_files import CallState
 from . import outcomes, snapshot
 
 
@@ -36,7 +36,7 @@ def serve(pipe_fd: int, lifeline: int, memory_fd: int, snapshot_fd: int) -> None
         memory = mmap.mmap(memory_fd, 0)
         with clients.collector.freezing():
             while call := pipe.recv():
-                state = CallState(call["state"], clients.where(call), OLD_WORKER)
+                state = CallState(call["state"], clients.where(call))
                 outcome = outcomes.run_call(clients, Lane.within(memory, clients.arrays, call), call, state)
                 outcome.records = recorder.take()
                 _flush()

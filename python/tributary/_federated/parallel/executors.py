@@ -18,7 +18,7 @@ from ...errors import Invalid
 from .. import random_states
 from ..clients import Clients
 from ..lanes import Lane
-from ..state_files import OLD_WORKER, CallState
+from ..state_files import CallState
 from . import outcomes, snapshot
 
 log = logging.getLogger("tributary")
@@ -129,7 +129,7 @@ class Tasks:
         return outcomes.loads(reply.outcome, self._snapshot.classes)
 
     def _state(self, call: dict) -> CallState:
-        return CallState(call["state"], self._clients.where(call), OLD_WORKER)
+        return CallState(call["state"], self._clients.where(call))
 
     def _submit(self, task: Task) -> None:
         future = self._executor.submit(call_client, task)
@@ -150,7 +150,7 @@ class _CarriedState(CallState):
     """A client's state whose file came with the task. `written` is the file that goes back."""
 
     def __init__(self, task: Task, where: str) -> None:
-        super().__init__(task.call["state"], where, OLD_WORKER)
+        super().__init__(task.call["state"], where)
         self._carried = task.state
         self.written: Optional[bytes] = None
 

@@ -1,4 +1,0 @@
-package comm
-
-// Deprecated: Use [DecisionsSubject].
-func NewsSubject(job string) string { return DecisionsSubject(job) }

@@ -1,4 +1,0 @@
-package estimate
-
-// Deprecated: Use [LossSurface].
-type Around = LossSurface

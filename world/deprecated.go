@@ -1,4 +1,0 @@
-package world
-
-// Deprecated: Use [Sampler].
-type Teller = Sampler
