@@ -25,30 +25,57 @@ until_made() {
 	while [ "$(cat $2 2>/dev/null | wc -l)" -lt "$1" ]; do sleep 0.02; done
 }
 
+# slow PID lets a process run for a tenth of the time, so that its job can be stopped before the end.
+slow() {
+	while kill -STOP "$1" && sleep 0.09 && kill -CONT "$1"; do sleep 0.01; done 2>/dev/null &
+}
+
 export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
 
-# machines COUNT makes a run on listed machines with a folder each, which SIGTERM stops at step 13.
-machines() {
-	ps run --python "${PYTHON:-python3}" --ranks "$1" --bundle 1 fit.py | grep '] result ' >final/fit.txt
-	for i in $(seq 0 $(($1 - 1))); do
-		home=store/machines/m$i
-		mkdir -p "$home/runs/fit"
-		if [ $i != 0 ]; then
-			until_made 1 store/machines/m0/runs/fit/keys/workers.creds
-			cp -Rp store/machines/m0/runs/fit/keys "$home/runs/fit"
-		fi
-		(cd "$home" && PAUSE_AT=13 exec ps run --python "${PYTHON:-python3}" --port "$port" \
-			--machines "$(seq -s, -f '127.0.0.%g' "$1")" --host "127.0.0.$((i + 1))" ../../../fit.py) >>launchers.log 2>&1 &
-		launchers="$launchers $!"
-	done
-	until [ "$(grep -c "pulled 13" launchers.log)" -ge "$1" ]; do
+# launch FOLDER COUNT I FLAGS... starts the launcher of machine I of a list, in a folder of its own.
+launch() {
+	run=store/$1 count=$2 i=$3
+	shift 3
+	mkdir -p "$run/m$i/runs/fit"
+	if [ "$i" != 0 ]; then
+		until_made 1 "$run/m0/runs/fit/keys/workers.creds"
+		cp -Rp "$run/m0/runs/fit/keys" "$run/m$i/runs/fit"
+	fi
+	(cd "$run/m$i" && PAUSE_AT=13 exec ps run --python "${PYTHON:-python3}" --port "$port" \
+		--machines "$(seq -s, -f '127.0.0.%g' "$count")" --host "127.0.0.$((i + 1))" "$@" ../../../fit.py) >>launchers.log 2>&1 &
+	launchers="$launchers $!"
+}
+
+# end_launchers CONDITION... sends SIGTERM to the launchers once the condition holds.
+end_launchers() {
+	until "$@"; do
 		kill -0 $launchers || { cat launchers.log && exit 1; }
 		sleep 0.1
 	done
 	kill -TERM $launchers
 	wait
 	launchers=
+}
+
+paused() { [ "$(grep -c "pulled 13" launchers.log)" -ge "$1" ]; }
+
+# machines COUNT makes a run on listed machines with a folder each, which SIGTERM stops at step 13.
+machines() {
+	ps run --python "${PYTHON:-python3}" --ranks "$1" --bundle 1 fit.py | grep '] result ' >final/fit.txt
+	for n in $(seq 0 $(($1 - 1))); do launch machines "$1" "$n"; done
+	end_launchers paused "$1"
 	grep "stopped at step 13" launchers.log
+}
+
+# partial makes such a run on three machines, which starts without the second. That one meets the stopped run later.
+partial() {
+	: >launchers.log
+	for n in 0 2; do launch partial 3 "$n" --min-machines 2 --wait 10s; done
+	end_launchers paused 2
+	grep "stopped at step 13" launchers.log
+	for n in 0 1; do launch partial 3 "$n"; done
+	end_launchers grep -qs '"step":13' store/partial/m1/runs/fit/machine-2/met-run.json
+	test -f store/partial/m1/runs/fit/machine-2/met-run.json
 }
 
 if [ "${2:-}" = five-machines ]; then
@@ -63,9 +90,11 @@ run() { # COMMAND JOB REPORT N
 	cp "whole/$2/model.safetensors" "final/$2.safetensors"
 	ps "$1" "$2.yaml" --plain --dir "store/$2" &
 	running=$!
+	slow $running
 	until_made "$4" "store/$2/$3"
 	kill -INT $running
 	wait $running || :
+	grep -q '"state": *"stopped"' "store/$2/summary.json" || { echo "$2 ended before it was stopped: try again" >&2 && exit 1; }
 }
 run up up metrics.jsonl 150
 if has simulate; then run simulate simulated rounds.jsonl 10; fi
@@ -117,9 +146,10 @@ cluster() { # FOLDER: in whole, all jobs go to their end
 				worker run --job "$job" --name "s$i" --client "$i" --data "store/sites/client-$i.csv" \
 					--key "store/sites/s$i.key" --roster store/sites/roster.txt --nats "$nats" &
 			else
-				nice -n 5 worker run --job "$job" --name "worker-$i" --nats "$nats" & # ps stop must come before the end
+				worker run --job "$job" --name "worker-$i" --nats "$nats" &
 			fi
 			workers="$workers $!"
+			case $1/$job in whole/* | */finished | */halfway | */uneven) ;; *) slow $! ;; esac
 		done
 		if [ "$1" = store ] && [ "$job" = uneven ]; then
 			until_made 2 paused
@@ -210,6 +240,14 @@ script() { # NAME FLAGS...
 if ps fields checkpoint.after >/dev/null 2>&1; then
 	killed
 	machines 3
+fi
+if ps run --help | grep -q -e --min-machines; then # since 0.10.0
+	partial
+	mkdir store/schemas
+	for i in 0 1 2; do ps data "store/sites/client-$i.csv" -o "store/schemas/site-$i.json"; done
+	ps data store/schemas/site-?.json -o final/combined.json
+	"${PYTHON:-python3}" accountant.py whole/accountant | grep '^result ' >final/accountant.txt
+	PAUSE_AT=2 "${PYTHON:-python3}" accountant.py store/accountant 2>&1 | grep KeyboardInterrupt
 fi
 if grep -qs run_nodes "$checkout/python/tributary/__init__.py"; then own; fi
 if [ -f "$checkout/optim/external.go" ]; then script optimizer --ranks 2; fi

@@ -1,4 +1,4 @@
-"""Wrote model-0.3.0.pt, with the package of release 0.3.0 and torch 1.13. Later releases must load that file."""
+"""Wrote each model-RELEASE.pt, with the package of that release and torch 1.13. Later releases must load those files."""
 
 import sys
 
