@@ -13,6 +13,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -33,7 +34,7 @@ const released = "../testdata/released"
 
 // alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
 // tests train their jobs to the end.
-var alwaysResumed = []string{"84be7ef.tar.gz", "a2be2038.tar.gz"}
+var alwaysResumed = []string{"84be7ef.tar.gz", "e56e7229.tar.gz"}
 
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
@@ -71,6 +72,9 @@ func openReleased(t *testing.T, bin string, resumeAll bool) {
 			t.Run("cluster", func(t *testing.T) { s.on(t).cluster() })
 			if exists(s.path("halfway.tar")) {
 				t.Run("backup file", func(t *testing.T) { s.on(t).backupFile("halfway") })
+			}
+			if exists(s.path("schemas")) {
+				t.Run("schemas", func(t *testing.T) { s.on(t).schemas() })
 			}
 			if exists(s.path("killed")) {
 				t.Run("timed checkpoint", func(t *testing.T) { s.on(t).killed() })
@@ -125,6 +129,24 @@ func (s *stored) simulated() {
 	s.reached("simulated", filepath.Join(dir, "model.safetensors"), numerics)
 }
 
+// schemas combines the schemas that the sites have written.
+func (s *stored) schemas() {
+	columns := func(file string) any {
+		var schema struct{ Columns, Counts any }
+		text, err := os.ReadFile(file)
+		closed(s.t, cmp.Or(err, json.Unmarshal(text, &schema)))
+		if schema.Columns == nil || schema.Counts == nil {
+			s.t.Fatalf("%s has no columns or no counts: %s", file, text)
+		}
+		return schema
+	}
+	file := filepath.Join(s.t.TempDir(), "combined.json")
+	s.start("data", "ps", "data", s.path("schemas/site-0.json"), s.path("schemas/site-1.json"), s.path("schemas/site-2.json"), "-o", file).succeeds()
+	if got, want := columns(file), columns(filepath.Join(s.dir, "final", "combined.json")); !reflect.DeepEqual(got, want) {
+		s.t.Errorf("the combined schema has %v, and the old program's %v", got, want)
+	}
+}
+
 // serve starts a broker on a folder, and the servers on the folders that they had.
 func (s *stored) serve(store string) (url string) { return s.serveIn(store, s.path("")) }
 
@@ -173,6 +195,7 @@ func (s *stored) cluster() {
 	}
 	url := s.serve(s.path("broker"))
 	s.reached("finished", s.model(url, "finished"), exactly)
+	s.submitsAgain(url, "finished", "stopped", "tensors", "rounds", "backups", "private", "tables", "bundled", "uneven")
 
 	for _, name := range names {
 		args := []string{"resume", name, "--nats", url, "--timeout", patience.String()}
@@ -181,6 +204,17 @@ func (s *stored) cluster() {
 		}
 		s.start("resume", "ps", args...).succeeds()
 		s.finish(url, name, numerics[name])
+	}
+}
+
+// submitsAgain checks that the job files, with today's defaults, still describe those of the jobs that the release had.
+func (s *stored) submitsAgain(url string, names ...string) {
+	files, err := filepath.Abs(filepath.Join(released, "jobs"))
+	closed(s.t, err)
+	for _, name := range names {
+		if exists(s.final(name)) {
+			s.start("submit", "ps", "submit", filepath.Join(files, name+".yaml"), "--nats", url).succeeds()
+		}
 	}
 }
 

@@ -23,15 +23,13 @@ func (s *Spec) cut(tensors []layout.Tensor) *Spec {
 	return &c
 }
 
-// ChunkedLike returns r with the chunking of old, if old was stored before [Spec.Chunks] existed and neither job
-// chooses its chunking. The two then compare as the same job. Otherwise it returns r.
-func (r *Record) ChunkedLike(old *Record) *Record {
-	c, s := *r, *r.Spec
-	s.Chunk = 0
-	if s.Chunks != Default().Chunks || s.cut(r.Tensors).Chunk != r.Spec.Chunk || old.Spec.Chunk != 0 || old.Spec.Chunks != 0 {
-		return r
+// keepChunks gives s the chunking of old, if old was stored before [Spec.Chunks] existed and s has its default.
+func keepChunks(s *Spec, old *Record) {
+	if s.Chunks != Default().Chunks || old.Spec.Chunks != 0 {
+		return
 	}
+	uncut := *s
+	uncut.Chunk = 0
+	swap(&s.Chunk, uncut.cut(old.Tensors).Chunk, old.Spec.Chunk, 0)
 	s.Chunks = 0
-	c.Spec = &s
-	return &c
 }

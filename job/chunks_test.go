@@ -34,7 +34,7 @@ func TestChunksOfJobs(t *testing.T) {
 }
 
 // A job file describes the job that an earlier version made of it.
-func TestChunkedLike(t *testing.T) {
+func TestStoredJobKeepsItsChunks(t *testing.T) {
 	model := []layout.Tensor{{Name: "w", Shape: []int{1 << 20}}}
 	made := func(chunk, chunks int) *Record {
 		s := Default()
@@ -48,11 +48,13 @@ func TestChunkedLike(t *testing.T) {
 	}{
 		{"neither says how", made(0, 0), made(0, 16), true},
 		{"both of this version", made(0, 16), made(0, 16), true},
+		{"both say the same length", made(1000, 0), made(1000, 16), true},
 		{"the old one says it", made(1000, 0), made(0, 16), false},
 		{"the new one says a length", made(0, 0), made(1000, 16), false},
 		{"the new one says a number", made(0, 0), made(0, 8), false},
 	} {
-		if got := c.now.ChunkedLike(c.old).Same(c.old); got != c.same {
+		c.old.Defaults = FirstDefaults
+		if got := c.now.WithFormerDefaults(c.old).Same(c.old); got != c.same {
 			t.Errorf("%s: the same job %v, want %v", c.name, got, c.same)
 		}
 	}

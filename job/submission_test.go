@@ -41,12 +41,12 @@ func TestStoredJobsDeriveTheirSubmissionID(t *testing.T) {
 		t.Fatal(err)
 	}
 	derived := rec.SubmissionID()
-	if rec.Spec.Seed++; rec.SubmissionID() == derived {
+	if rec.Spec.Seed++; rec.DerivedID() == derived {
 		t.Error("a job with another seed has the same ID")
 	}
 	now := time.Unix(1.8e9, 0)
 	first, second := NewSubmissionID(now, ^uint64(0)), NewSubmissionID(now.Add(time.Millisecond), 0)
-	if derived == 0 || derived >= first || first >= second {
+	if derived == 0 || !derived.IsDerived() || first.IsDerived() || derived >= first || first >= second {
 		t.Errorf("IDs do not ascend with the time of submission: %v, %v, %v", derived, first, second)
 	}
 }

@@ -9,7 +9,7 @@ func TestOnlyNewJobsSkipUnusedTensors(t *testing.T) {
 	fresh := NewRecord(spec, nil)
 	stored := *fresh
 	stored.SkipsUnused = false
-	if !fresh.SkipsUnused || !stored.Same(fresh) || stored.Like(fresh).SkipsUnused {
+	if !fresh.SkipsUnused || !stored.Same(fresh) || stored.WithFormerDefaults(fresh).SkipsUnused {
 		t.Errorf("a new job skips them: %v; it is the same as the stored one: %v", fresh.SkipsUnused, stored.Same(fresh))
 	}
 }

@@ -20,8 +20,8 @@ type Compiler interface {
 // Job is a job's encoded record, together with the fields that identify and place the job.
 type Job struct {
 	Name        string
-	Submission  SubmissionID // ID that the record stores; records of earlier releases have none
-	Derived     SubmissionID // ID that is derived from the record's content, for records that store none
+	Submission  SubmissionID // never zero
+	Derived     SubmissionID // hash of the record's content, equal for equal jobs
 	Numerics    int          // numerics version of the program that submitted the job
 	Initial     string       // digest of the initial parameters; empty if they follow from the seed
 	Owners      []string     // server that each shard was submitted to
@@ -32,20 +32,18 @@ type Job struct {
 	Origin      []byte       // the encoded record before any amendment, by which checkpoints identify their job
 }
 
-// SubmissionID returns the ID of the job's submission. It is never zero.
-func (j *Job) SubmissionID() SubmissionID {
-	if j.Submission != 0 {
-		return j.Submission
-	}
-	return j.Derived
-}
-
 // SubmissionID identifies one submission of a job. A job that is deleted and submitted again under
 // its name gets another ID; amending, resuming and restoring a job keep it. Zero means unknown.
 //
 // IDs do not depend on the coordination store, whose revisions repeat after it was restored from a
 // backup. A later submission has a greater ID, as far as the submitters' clocks agree.
 type SubmissionID uint64
+
+// DerivedIDBits is the size of an ID that is derived from a record, which is less than every ID with a time after 1978.
+const DerivedIDBits = 59
+
+// IsDerived reports whether the ID is a hash of a job that was stored without one, and so says nothing about its age.
+func (id SubmissionID) IsDerived() bool { return id < 1<<DerivedIDBits }
 
 // String returns the ID as 16 hexadecimal digits.
 func (id SubmissionID) String() string { return fmt.Sprintf("%016x", uint64(id)) }

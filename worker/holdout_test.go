@@ -14,7 +14,10 @@ import (
 // heldAt returns the sorted values that a site with one feature holds out, and the site's log.
 func heldAt(t *testing.T, settings string, client int, rows []float32) (held []float32, log string) {
 	t.Helper()
-	spec, err := jobfile.Parse([]byte("data: {name: local, schema: s.json}\nfederated: {" + settings + "}"))
+	spec, err := jobfile.Parse([]byte("data: {name: local, schema: s.json}\nfederated: {}"))
+	if err == nil {
+		err = jobfile.Apply(spec, "federated={"+settings+"}") // as in a stored job, which may draw by position
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

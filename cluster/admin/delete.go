@@ -26,7 +26,7 @@ const mostDeleted = 64
 // tombstone, from the job's record and from its [LostKey]. Each argument may be nil.
 func tombstone(previous, record, lost []byte) []byte {
 	ids := append(DeletedSubmissions(previous), store.DecodeLost(lost).Submission)
-	if rec, err := job.DecodeRecord(record); err == nil {
+	if rec, err := job.DecodeRecord(record); err == nil && !rec.Submission.IsDerived() { // Equal jobs share a derived ID.
 		ids = append(ids, rec.Submission)
 	}
 	ids = slices.DeleteFunc(ids, func(id job.SubmissionID) bool { return id == 0 })

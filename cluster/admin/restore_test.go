@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+	"time"
 
 	"tributary/cluster/restore"
 	"tributary/job"
@@ -55,7 +56,9 @@ func TestRestorationKeepsSubmissionsApart(t *testing.T) {
 		}
 		return o
 	}
-	id := func(id job.SubmissionID) func(*job.Record) { return func(r *job.Record) { r.Submission = id } }
+	id := func(second int64) func(*job.Record) {
+		return func(r *job.Record) { r.Submission = job.NewSubmissionID(time.Unix(1.8e9+second, 0), 0) }
+	}
 	amend := func(r *job.Record) { r.Began = r.Spec }
 	early, late, restored := orphanOf(t, "ps-2", 1, 5, 20), orphanOf(t, "ps-1", 1, 9, 10), orphanOf(t, "ps-1", 1, 3, 10)
 	restored.Decided.N = 1e12

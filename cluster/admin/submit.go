@@ -215,7 +215,7 @@ func Restart(ctx context.Context, a authority.Authority, rec *job.Record) error 
 // sameJob returns old if given describes the same job apart from its placement, and an error otherwise.
 func sameJob(old, given *job.Record) (*job.Record, error) {
 	rec, reading := given.ReadLike(old)
-	rec = rec.Like(old)
+	rec = rec.WithFormerDefaults(old)
 	if err := old.SameData(rec.Data); err != nil && reflect.DeepEqual(old.Spec, rec.Spec) {
 		return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
 	}

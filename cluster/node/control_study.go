@@ -36,7 +36,7 @@ func (n *Node) steer(req []byte) (any, error) {
 	var answer atomic.Pointer[ctl.Steering]
 	_, err := n.request(name, func(cd *coordDriver) (outs []coord.Out, err error) {
 		var q *round.Question
-		if poll.Submission != cd.job.rec.SubmissionID() {
+		if poll.Submission != cd.job.rec.Submission {
 			err = fmt.Errorf("job %q was deleted and submitted again: start the steering process again", name)
 		} else {
 			outs, q, err = cd.c.RequestSteer(poll.Reply, cd.now())

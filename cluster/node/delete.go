@@ -62,7 +62,7 @@ func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority
 		return nil // without a label, checkpoint.Dir.Mark moves the old files shard by shard
 	}
 	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: rec.Origin, SameJob: n.opts.Compiler.Same}
-	return dir.MakeRoom("submission-"+c.folder.Record.SubmissionID().String(), textFiles...)
+	return dir.MakeRoom("submission-"+c.folder.Record.Submission.String(), textFiles...)
 }
 
 // removeDeletedAmong removes the files of those named jobs that are deleted, and logs any failure. It reads only their
@@ -138,11 +138,11 @@ func (n *Node) deleted(ctx context.Context, name string, l label) (bool, error) 
 	if err != nil {
 		return false, err
 	}
-	named := l.job != nil && slices.Contains(store.DeletedSubmissions(tombstone.Value), l.job.SubmissionID())
+	named := l.job != nil && slices.Contains(store.DeletedSubmissions(tombstone.Value), l.job.Submission)
 	e, err := n.opts.Auth.Get(ctx, store.JobKey(name))
 	if err == nil {
 		rec, err := n.opts.Compiler.Decode(e.Value)
-		named = named && err == nil && rec.SubmissionID() != l.job.SubmissionID()
+		named = named && err == nil && rec.Submission != l.job.Submission
 		return named || 0 < l.Revision && l.Revision < tombstone.Revision && tombstone.Revision < e.Revision, nil
 	}
 	if !errors.Is(err, authority.ErrNotFound) {

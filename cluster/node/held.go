@@ -55,7 +55,7 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 	case h != nil:
 		h.expiry.Reset(ctl.HoldTime)
 		return h, q, nil
-	case run == nil || run.rec.SubmissionID() != q.Submission:
+	case run == nil || run.rec.Submission != q.Submission:
 		return nil, q, fmt.Errorf("the server does not run job %.64q", q.Job)
 	case len(all.of) >= maxReaders:
 		return nil, q, fmt.Errorf("the server already serves %d exports and backups", maxReaders)

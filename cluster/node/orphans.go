@@ -79,7 +79,7 @@ func (n *Node) reserveOrphans(ctx context.Context) (orphans []string) {
 // does so if the store is outdated, if this process saw the store being lost, or if the job was interrupted. Other
 // names stay free, for scripts that start a new broker for each run.
 func (n *Node) reserve(ctx context.Context, l label) error {
-	lost := store.LostJob{Submission: l.job.SubmissionID()}
+	lost := store.LostJob{Submission: l.job.Submission}
 	stored := metrics.ReadProgress(n.folderOf(l.job.Name))
 	switch {
 	case n.wrote(l.Revision) && stored.Timeline > 0:

@@ -90,7 +90,7 @@ func (n *Node) checkStore(ctx context.Context, rec *protocol.Job, e authority.En
 		if lost.Reason == "" {
 			return c, nil
 		}
-		lost.Submission = c.folder.Record.SubmissionID()
+		lost.Submission = c.folder.Record.Submission
 		err = store.HaltOutdated(ctx, n.opts.Auth, e, c.decided, lost)
 		if err == nil {
 			n.opts.Logger.Error("the job is halted", "job", rec.Name, "why", (&store.LostError{Job: rec.Name, LostJob: lost}).Explain())

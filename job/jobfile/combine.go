@@ -25,18 +25,20 @@ type Combined struct {
 //
 // When a rule, model or strategy changes, only defaults give way. Every value of the file and of the assignments stays in the job, so
 // [job.Spec.Validate], which the caller runs, refuses one that no longer applies. The value null removes a hyper-parameter.
+// Combine ignores the values that [Outdated] lists.
 func Combine(base *job.Spec, file []byte, assignments []string) (*Combined, error) {
 	root, err := parseNode(file)
 	if err != nil {
 		return nil, job.Problems{{Text: err.Error()}}
 	}
 	(&decoder{}).normalize(root)
-	return combine(base, withoutRepeats(base, flatten(root, nil, "")), assignments, "--set ")
+	dropOutdated(root)
+	return combine(base, withoutRepeats(base, flatten(root, nil, "")), assignments, "--set ", true)
 }
 
-// Apply is [Combine] for a job without a file: it changes s, unless an assignment is refused.
+// Apply is [Combine] for a job without a file: it changes s, unless an assignment is refused. It ignores no value.
 func Apply(s *job.Spec, assignments ...string) error {
-	c, err := Combine(s, nil, assignments)
+	c, err := combine(s, nil, assignments, "--set ", false)
 	if err == nil {
 		*s = *c.Spec
 	}
@@ -125,8 +127,8 @@ func withoutRepeats(s *job.Spec, file []setting) []setting {
 }
 
 // combine implements [Combine] for a file that has already been flattened into settings. Error messages quote an
-// assignment after the given flag.
-func combine(base *job.Spec, file []setting, assignments []string, flag string) (*Combined, error) {
+// assignment after the given flag. With dropsOutdated, it ignores the [outdated] values of assignments.
+func combine(base *job.Spec, file []setting, assignments []string, flag string, dropsOutdated bool) (*Combined, error) {
 	byPath := map[string]setting{}
 	for _, x := range file {
 		byPath[x.path()] = x
@@ -144,6 +146,9 @@ func combine(base *job.Spec, file []setting, assignments []string, flag string) 
 		if err != nil {
 			refuse(a, err)
 			continue
+		}
+		if dropsOutdated {
+			dropOutdated(root)
 		}
 		for _, x := range flatten(root, nil, a) {
 			// What a short form implies replaces a value of the file, but not that of another assignment.
@@ -181,6 +186,12 @@ func combine(base *job.Spec, file []setting, assignments []string, flag string) 
 // Given reports whether the user gave a value for the field, or for one inside it.
 func (c *Combined) Given(field string) bool {
 	return slices.ContainsFunc(c.given, func(x setting) bool { return within(x.path(), field) && !isImplied(x.value) })
+}
+
+// GivenIn returns [Combined.Given] for a job file without assignments.
+func GivenIn(file []byte) func(field string) bool {
+	root, _ := withoutOutdated(file)
+	return (&Combined{given: flatten(root, nil, "")}).Given
 }
 
 // Explain annotates the validation problems in err. A problem about a value from the file gets its line number, and an

@@ -95,7 +95,7 @@ func TestStoredJobKeepsItsNoise(t *testing.T) {
 	if err := Set(saved, "privacy.clip=1"); err != nil {
 		t.Fatal(err)
 	}
-	for what, s := range map[string]*job.Spec{"a run's folder": saved, "a record": stored.Spec, "the job file, submitted again": now.Like(stored).Spec} {
+	for what, s := range map[string]*job.Spec{"a run's folder": saved, "a record": stored.Spec, "the job file, submitted again": now.WithFormerDefaults(stored).Spec} {
 		if p, err := s.PrivacyPlan(); err != nil || p.Noise != 5.1738 || p.MaxRounds != 8 {
 			t.Errorf("%s: %+v, %v", what, p, err)
 		}

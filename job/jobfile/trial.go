@@ -52,7 +52,7 @@ func fullLength(s *job.Spec, assignments []string) (*job.Spec, error) {
 	given = slices.DeleteFunc(given, func(x setting) bool {
 		return slices.ContainsFunc(s.Search.Defaults, func(field string) bool { return within(x.path(), field) })
 	})
-	c, err := combine(s.Trial(), given, assignments, "")
+	c, err := combine(s.Trial(), given, assignments, "", false)
 	if err != nil {
 		return nil, err
 	}

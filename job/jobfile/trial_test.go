@@ -52,13 +52,14 @@ func TestStoredSearchKeepsItsTrials(t *testing.T) {
 	if want, _ := combined(t, "optimizer: {rule: sgd, schedule: {kind: wsd, warmup: 30, decay: 120}}"); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v\n got %+v\nwant %+v", err, got, want)
 	}
-	if old := job.NewRecord(stored, nil); !job.NewRecord(s, nil).Like(old).Same(old) {
+	if old := job.NewRecord(stored, nil); !job.NewRecord(s, nil).WithFormerDefaults(old).Same(old) {
 		t.Error("the same file is another job than the stored one")
 	}
 	const command = "search: {command: [train], over: [{field: lr, from: 0, to: 1}]"
 	s, _ = combined(t, command+"}")
-	stored, _ = combined(t, command+", version: 1}")
-	if old := job.NewRecord(stored, nil); s.Search.NamesGoal() || !job.NewRecord(s, nil).Like(old).Same(old) {
+	stored, _ = combined(t, command+"}")
+	stored.Search.Version, stored.Search.Defaults = 1, nil
+	if old := job.NewRecord(stored, nil); s.Search.NamesGoal() || !job.NewRecord(s, nil).WithFormerDefaults(old).Same(old) {
 		t.Errorf("%+v is another search than the stored %+v", s.Search, stored.Search)
 	}
 }

@@ -265,7 +265,7 @@ func TestExplain(t *testing.T) {
 
 func TestRecord(t *testing.T) {
 	r := job.NewRecord(tensorsJob(func(s *job.Spec) { s.Optimizer.Hyper = map[string]any{"momentum": 0.9, "nesterov": true} }), nil)
-	r.Owners, r.Coordinator = slices.Repeat([]string{"ps-1"}, 8), "ps-1"
+	r.Owners, r.Coordinator, r.Submission = slices.Repeat([]string{"ps-1"}, 8), "ps-1", 7
 	b, err := r.Encode()
 	if err != nil {
 		t.Fatal(err)

@@ -126,26 +126,6 @@ class Hooks(unittest.TestCase):
             self.simulate(own, federated={"clients": 2, "rounds": 1})
         self.assertIn("configure_fit, which tributary does not call", logs.output[0])
 
-    def test_a_resumed_private_run_keeps_its_accountant(self):
-        class Failing:
-            def after_round(_, round, arrays, metrics):
-                if round == 2:
-                    raise KeyError("once")
-
-        def job(**more):
-            return dict(federated={"clients": 3, "rounds": 3}, privacy={"epsilon": 0.13, "delta": 1e-5, "clip": 1, **more})
-
-        def client(number):
-            return type("Client", (), {"get_parameters": lambda *_: [np.zeros(2)], "fit": lambda _, arrays, config: ([arrays[0] + 1], 1, {})})()
-
-        folder = self.folder() + "/run"
-        with self.assertLogs("tributary"):
-            with self.assertRaises(KeyError):
-                self.simulate(Failing(), client, dir=folder, **job(large_orders=False))  # as release 0.2.0 stored it
-            resumed = self.simulate(None, client, dir=folder, resume=True, **job())
-            self.assertEqual(resumed.digest, self.simulate(None, client, **job(large_orders=False)).digest)
-            self.assertNotEqual(resumed.digest, self.simulate(None, client, **job()).digest)
-
 
 class Steering(unittest.TestCase):
     simulate, folder = Hooks.simulate, Hooks.folder

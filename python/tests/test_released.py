@@ -14,7 +14,7 @@ from listed import Machines
 from test_run import Launch
 
 RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
-LATEST = "a2be2038.tar.gz"
+LATEST = "e56e7229.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 
 
@@ -50,7 +50,21 @@ class Released(Machines):
 
     @long
     def test_five_brokers_resume(self):
-        self.resume_five(LATEST, 5)
+        for archive in "a2be2038.tar.gz", LATEST:
+            with self.subTest(archive):
+                self.resume_five(archive, 5)
+
+    @long
+    def test_a_run_that_began_without_a_machine_resumes(self):
+        for archive in archives_with("partial"):
+            with self.subTest(archive.name):
+                self.resume(archive, name="partial")
+
+    @long
+    def test_a_machine_that_has_met_the_run_starts_no_second_one(self):
+        self.unpack(RELEASED / LATEST, 3, "partial")
+        self.replace(2)
+        self.says([self.launch(i, "--min-machines", "2", "--wait", "1s") for i in (1, 2)][0], "has met a run")
 
     def resume_five(self, archive, brokers, **change):
         """The run keeps its store and its number of brokers."""
@@ -60,16 +74,19 @@ class Released(Machines):
         name = f"run-{run}-with-5-replicas" if brokers == 5 else f"run-{run}"
         self.assertEqual([(words[1], words[-1]) for words in members], [(f"broker-{n + 1}", name) for n in range(brokers)])
 
-    def resume(self, archive, count=3, absent=None, replaced=None, flags=()):
+    def unpack(self, archive, count, name):
         self.prepare(count)
-        subprocess.run(["tar", "xzf", archive, "store/machines", "final/fit.txt"], cwd=self.dir, check=True)
+        subprocess.run(["tar", "xzf", archive, f"store/{name}", "final/fit.txt"], cwd=self.dir, check=True)
         shutil.copy(RELEASED / "jobs/fit.py", self.dir)
         for i in range(count):
             home = self.home(i)
             shutil.rmtree(home)
-            (self.dir / f"store/machines/m{i}").rename(home)
+            (self.dir / f"store/{name}/m{i}").rename(home)
         if not 0 <= time.time() - (self.folder(0) / "keys/workers.creds").stat().st_mtime < KEY_LIFETIME:
             self.skipTest("NOT RUN: by this machine's clock, the stored keys are not valid")
+
+    def resume(self, archive, count=3, absent=None, replaced=None, flags=(), name="machines"):
+        self.unpack(archive, count, name)
         if replaced is not None:
             self.replace(replaced)
         launchers = [self.launch(i, *flags) for i in range(count) if i != absent]
@@ -84,10 +101,8 @@ class OwnCode(Launch):
         """Unpacks the folder `name` of each release that has it, and yields its path and the expected result."""
         archives = [archive for archive in archives_with(name) if LONG or archive.name == LATEST]
         self.assertTrue(archives)
-        shutil.copy(RELEASED / "jobs/own.py", self.dir)
-        shutil.copy(RELEASED / "jobs/optimizer.py", self.dir)
-        shutil.copy(RELEASED / "jobs/narrow.py", self.dir)
-        shutil.copy(RELEASED / "jobs/rounded.py", self.dir)
+        for script in RELEASED.glob("jobs/*.py"):
+            shutil.copy(script, self.dir)
         for archive in archives:
             home = self.dir / archive.name
             home.mkdir()
@@ -102,6 +117,17 @@ class OwnCode(Launch):
         for folder, result in self.stores("clients"):
             command = [sys.executable, "own.py", "simulate", folder]
             self.assert_resumed(subprocess.check_output(command, cwd=self.dir, env=self.env, text=True), 7, result)
+
+    def test_a_private_study_keeps_its_accountant_and_a_new_one_gets_todays(self):
+        def run(folder):
+            command = [sys.executable, "accountant.py", folder]
+            return subprocess.check_output(command, cwd=self.dir, env=self.env, text=True, stderr=subprocess.STDOUT)
+
+        for folder, result in self.stores("accountant"):
+            self.assert_resumed(run(folder), 2, result)
+            output = run(folder + "-new")
+            self.assertEqual(output.count("no effect: privacy.large_orders: false"), 1, output)
+            self.assertNotEqual(re.search(r"result (\w+)", output)[1], result)
 
     def test_nodes_resume(self):
         for folder, result in self.stores("nodes"):

@@ -15,7 +15,7 @@ var amendable = []string{"federated.max_examples", "federated.max_delta", "on_ba
 // Amend returns was, the job of a stored run, with those differences of c.Record that a resumed run accepts. The run
 // can resume if no other difference is left. Amend returns an error if the job rules out one of these changes.
 func (c *Custom) Amend(was *job.Record) (*job.Record, error) {
-	from, to := was.Spec, c.Record.Like(was).Spec
+	from, to := was.Spec, c.Record.WithFormerDefaults(was).Spec
 	grows := len(c.Sites) > from.Federated.Clients
 	extends := to.Federated.Rounds > from.Federated.Rounds || to.Decentralized.Rounds > from.Decentralized.Rounds
 	changes := slices.DeleteFunc(from.Changes(to), func(x job.Change) bool {

@@ -16,7 +16,7 @@ type Submission struct {
 
 // Compare returns 0 for two copies of one submission, and otherwise orders them by when they were submitted.
 func (s Submission) Compare(o Submission) int {
-	if s.Record.Submission != 0 && o.Record.Submission != 0 {
+	if !s.Record.Submission.IsDerived() && !o.Record.Submission.IsDerived() {
 		return cmp.Compare(s.Record.Submission, o.Record.Submission)
 	}
 	// The decisions of a restored job are numbered from a fencing token, which orders it even where revisions repeat.
@@ -26,8 +26,8 @@ func (s Submission) Compare(o Submission) int {
 		earlier, later = o, s
 	}
 	// Earlier releases stored no ID, and drop the ID when they amend a record.
-	if earlier.Record.Derived != later.Record.SubmissionID() {
-		return cmp.Or(order, cmp.Compare(s.Record.SubmissionID(), o.Record.SubmissionID()))
+	if !later.Record.Submission.IsDerived() || earlier.Record.Derived != later.Record.Derived {
+		return cmp.Or(order, cmp.Compare(s.Record.Submission, o.Record.Submission))
 	}
 	// The jobs are equal. Within one submission the revision changes only when the job is amended or restored.
 	if earlier.Revision == 0 || later.Revision == 0 || earlier.Revision == later.Revision || later.Record.Amended || later.restored() {

@@ -17,6 +17,7 @@ import (
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
+	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/measure"
 	"tributary/privacy"
@@ -50,10 +51,15 @@ func (p *parent) newFederatedJob(described json.RawMessage) (*job.Record, []floa
 	if !spec.CallsClients() {
 		return nil, nil, attach.ErrUsage.Errorf("the job needs model.kind: tensors and data.name: local")
 	}
-	if spec.IsFederated() && spec.Federated.Rounds == 0 && !(&training.Description{Job: described}).NamesField("federated.fraction_evaluate") {
+	if text := jobfile.Outdated(described); text != "" {
+		p.Conn.Warn(text)
+	}
+	named := jobfile.GivenIn(described)
+	if spec.IsFederated() && spec.Federated.Rounds == 0 && !named("federated.fraction_evaluate") {
 		spec.Federated.FractionEvaluate = 1
 	}
 	rec := job.NewRecord(spec, nil)
+	rec.Named = named
 	pipe, err := plan.CompileAlone(rec)
 	if err != nil {
 		return nil, nil, attach.ErrUsage.Wrap(err)

@@ -15,8 +15,8 @@ import (
 	"tributary/watch"
 )
 
-// runFolder returns the folder of a simulation, which it creates unless the run has begun. For a resumed run it copies
-// privacy.large_orders from the stored job into c, so that the privacy accounting stays the same.
+// runFolder returns the folder of a simulation, which it creates unless the run has begun. For a resumed run it gives
+// c the rules and the former defaults of the stored job.
 func runFolder(o simulationOptions, c *federated.Custom) (string, error) {
 	exists := o.Dir != "" && rundir.Exists(filepath.Join(o.Dir, rundir.JobFile))
 	switch {
@@ -50,8 +50,12 @@ func checkResumable(dir string, c *federated.Custom) error {
 	if err != nil {
 		return fmt.Errorf("%s is damaged, so choose another dir=: %w", path, err)
 	}
-	spec.Privacy.LargeOrders = stored.Privacy.LargeOrders
-	amended, err := c.Amend(job.NewRecord(stored, nil))
+	was := job.NewRecord(stored, nil)
+	if beganWithFormerRules(dir) {
+		was.Defaults = job.FixedDefaults
+	}
+	*spec = *c.Record.WithFormerDefaults(was).Spec
+	amended, err := c.Amend(was)
 	if err != nil {
 		return fmt.Errorf("the run in %s cannot take this change: %w", dir, err)
 	}
@@ -86,7 +90,7 @@ func differingFields(was *job.Record, spec *job.Spec) (string, error) {
 	if spec, err = rundir.ParseJob(file); err != nil {
 		return "", err
 	}
-	now := job.NewRecord(spec, nil).Like(was)
+	now := job.NewRecord(spec, nil)
 	if now.Same(was) {
 		return "", nil
 	}

@@ -41,6 +41,9 @@ type study struct {
 
 func (s *study) path(name string) string { return filepath.Join(s.dir, name) }
 
+// beganWithFormerRules reports whether release 0.7.0 or an earlier one has begun the run in dir.
+func beganWithFormerRules(dir string) bool { return !rundir.Exists(filepath.Join(dir, studyFile)) }
+
 // hasBegun reports whether the run has a state or a result.
 func (s *study) hasBegun() bool {
 	return s.resumes && (rundir.Exists(s.path(rundir.StateFile)) || hasFinished(s.dir))

@@ -71,8 +71,10 @@ func editOf(rec *job.Record, spec *job.Spec, named json.RawMessage) (e edit, kep
 
 // adopt applies the parent's settings to an existing job, as `tributary resume --set` does, and returns the record. It
 // refuses changes to fixed fields, and any change while the job has workers. Several processes may call it at once.
+// It gives spec the former defaults that the job keeps.
 func (s *submitter) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, q *Description) (*job.Record, error) {
 	named := q.Job
+	*spec = *q.withFormerDefaults(spec, rec)
 	e, kept, err := editOf(rec, spec, named)
 	if err != nil {
 		return nil, err

@@ -52,9 +52,6 @@ func sameJob(there, here *job.Spec, named json.RawMessage) error {
 	} else if here.HasTables() { // With tables, chunk is an upper limit that NewRecord may lower.
 		begun.Chunk = job.NewRecord(here, nil).Spec.Chunk
 	}
-	if there.HasFragments() && there.Aggregate.Hyper == nil && !bytes.Contains(fields["aggregate"], []byte(`"hyper"`)) {
-		begun.Aggregate.Hyper = nil // Older jobs were stored without the default hyper-parameter by_tensor.
-	}
 	equalDefaults(&stored, &begun)
 	if len(errs) > 0 { // The tensors differ. Skip the parameter groups, which would show the same differences again.
 		begun.Optimizer.Groups = stored.Optimizer.Groups
@@ -128,7 +125,7 @@ func compareTensors(there, here []layout.Tensor) (errs []error) {
 // equalDefaults rewrites a and b so that a field compares equal if one job omits it and the other spells out its
 // default. It does not modify the maps and slices that a and b point to, which other specs may share.
 func equalDefaults(a, b *job.Spec) {
-	a.Ranks, b.Ranks, b.Privacy.LargeOrders = a.RankCount(), b.RankCount(), a.Privacy.LargeOrders
+	a.Ranks, b.Ranks = a.RankCount(), b.RankCount()
 	a.Embeddings, b.Embeddings = equalTableDefaults(a.Embeddings, b.Embeddings)
 	a.Replicas, b.Replicas = max(1, a.Replicas), max(1, b.Replicas)
 	a.Bundle, b.Bundle = max(1, a.Bundle), max(1, b.Bundle)

@@ -1,6 +1,7 @@
 package training
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"strconv"
@@ -70,6 +71,14 @@ func hasField(section json.RawMessage, path string) bool {
 
 // NamesField is like [Description.names] for a path with dots.
 func (q *Description) NamesField(field string) bool { return q.names(strings.Split(field, ".")...) }
+
+// withFormerDefaults applies [job.Record.WithFormerDefaults] to the script's job. It compares with what the script gave
+// before, because an operator's changes are no defaults.
+func (q *Description) withFormerDefaults(spec *job.Spec, rec *job.Record) *job.Spec {
+	before := *rec
+	before.Spec = cmp.Or(rec.Amendment.Described, rec.Began, rec.Spec)
+	return (&job.Record{Spec: spec, Named: jobfile.GivenIn(q.Job)}).WithFormerDefaults(&before).Spec
+}
 
 // namesCheckpoints reports whether the script has said when the job takes checkpoints.
 func (q *Description) namesCheckpoints() bool {

@@ -12,6 +12,7 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/job"
 	"tributary/job/jobfile"
 )
 
@@ -96,7 +97,8 @@ func TestSameJobWithRDA(t *testing.T) {
 	}
 	stored := *here
 	stored.Aggregate.Hyper = nil
-	if err := errors.Join(sameJob(here, here, named), sameJob(&stored, here, named)); err != nil {
+	kept := (&Description{Job: named}).withFormerDefaults(here, &job.Record{Spec: &stored, Defaults: job.FirstDefaults})
+	if err := errors.Join(sameJob(here, here, named), sameJob(&stored, kept, named)); err != nil {
 		t.Error(err)
 	}
 }

@@ -19,10 +19,10 @@ func TestStoredStudyKeepsItsCheckpointInterval(t *testing.T) {
 	}
 	began, _ := describe(`{"keep": 3, "every": 10}`)
 	amended, _ := describe(`{"keep": 3, "every": 5}`)
-	for _, rec := range []*job.Record{{Spec: began}, {Spec: amended, Began: began}} {
+	for _, rec := range []*job.Record{{Spec: began, Defaults: job.FixedDefaults}, {Spec: amended, Began: began, Defaults: job.FixedDefaults}} {
 		for checkpoint, changes := range map[string]int{`{"keep": 3}`: 0, `{"keep": 3, "every": 1}`: 1} {
 			spec, named := describe(checkpoint)
-			e, _, err := editOf(rec, withStoredDefaults(spec, rec, named), named)
+			e, _, err := editOf(rec, (&Description{Job: named}).withFormerDefaults(spec, rec), named)
 			if err != nil || len(e.changes) != changes {
 				t.Errorf("%s after an interval of %d: changes %v, %v", checkpoint, rec.Spec.Checkpoint.Every, e.changes, err)
 			}

@@ -332,7 +332,7 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	}
 	if n := rec.FrozenTensors; n > 0 {
 		fmt.Fprintf(w, "the file lacks the model's %d frozen tensors, which stay in the script: load it over them with load_state_dict(…, strict=False)\n", n)
-	} else if rec.Spec.OwnWorkers() && rec.Submission == 0 { // Earlier releases did not count the frozen tensors.
+	} else if rec.Spec.OwnWorkers() && rec.Submission.IsDerived() { // Earlier releases did not count the frozen tensors.
 		fmt.Fprintln(w, "the file has the trained tensors and buffers; if the model has frozen tensors, they are not in it")
 	}
 	if len(o.Measures) > 0 {

@@ -91,7 +91,7 @@ func TestRecordKeepsItsReading(t *testing.T) {
 		if task, err := worker.NewTask(stored.Spec); err != nil || task.Digest != was.Data.Digest {
 			t.Errorf("reading %d: a worker reads other data than the job's: %v", was.Data.Reading, err)
 		}
-		if again, err := rundir.KeepDataSettings(record(), stored, false); err != nil || !stored.Same(again.Like(stored)) {
+		if again, err := rundir.KeepDataSettings(record(), stored, false); err != nil || !stored.Same(again.WithFormerDefaults(stored)) {
 			t.Errorf("reading %d: the same job file is another job: %v", was.Data.Reading, err)
 		}
 	}

@@ -86,6 +86,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	if f.Combined, err = jobfile.Combine(s, text, f.assignments); err != nil {
 		return nil, err
 	}
+	warnOfOutdated(name, text, f.assignments)
 	if builtIn, err := jobfile.Parse(DigitsJob); err == nil && text != nil {
 		f.Combined.YieldDefaults(builtIn)
 	}
