@@ -68,7 +68,7 @@ func roll(t *testing.T, old string, signal syscall.Signal, sets ...string) {
 		r.server(name).says("is up", patience)
 	}
 	replace("ps-3")
-	const upgrade = "upgrade server ps-1, ps-2"
+	const upgrade = "upgrade tributary on ps-1 and ps-2"
 	r.refuses(upgrade, "stop", spec.Name)
 	r.refuses(upgrade, "delete", spec.Name, "--force")
 	r.refuses(upgrade, "submit", "--set", "name=other")

@@ -46,7 +46,7 @@ func TestSubmitToOtherVersions(t *testing.T) {
 	older.Wire--
 	lease("released", older.String())
 	_, err = admin.Submit(t.Context(), a, job.NewRecord(spec, nil))
-	if !errors.Is(err, admin.ErrVersion) || !strings.HasSuffix(err.Error(), "upgrade server released") {
+	if !errors.Is(err, admin.ErrVersion) || !strings.HasSuffix(err.Error(), "upgrade tributary on released") {
 		t.Errorf("beside a server of another protocol: %v", err)
 	}
 }

@@ -24,7 +24,7 @@ type Credentials struct {
 type Key struct {
 	pair   nkeys.KeyPair
 	public string
-	jwt    string // for endpoints of earlier versions
+	hasJWT bool
 }
 
 // ReadKey parses an NKey seed, or a NATS credentials file with a seed and a JWT.
@@ -40,12 +40,14 @@ func ReadKey(file []byte) (*Key, error) {
 	if !strings.Contains(string(file), "BEGIN NATS USER JWT") {
 		return k, nil
 	}
-	if k.jwt, err = nkeys.ParseDecoratedJWT(file); err != nil {
+	token, err := nkeys.ParseDecoratedJWT(file)
+	if err != nil {
 		return nil, err
 	}
-	if _, err := jwt.DecodeUserClaims(k.jwt); err != nil {
+	if _, err := jwt.DecodeUserClaims(token); err != nil {
 		return nil, fmt.Errorf("its JWT: %w", err)
 	}
+	k.hasJWT = true
 	return k, nil
 }
 
@@ -60,14 +62,13 @@ type hello struct {
 	Lang      string `json:"lang,omitempty"`
 	Protocol  int    `json:"protocol,omitempty"`
 	NKey      string `json:"nkey,omitempty"`
-	JWT       string `json:"jwt,omitempty"`
 	Signature string `json:"sig,omitempty"`
 }
 
-// sign adds a signature of the endpoint's nonce to h, if h has a key.
+// sign adds a signature of the endpoint's nonce to h, if h has a key without a JWT.
 func (h *hello) sign(nonce string) error {
 	k := h.Key
-	if k == nil || nonce == "" {
+	if k == nil || k.hasJWT || nonce == "" {
 		return nil
 	}
 	sig, err := k.pair.Sign([]byte(nonce))
@@ -75,9 +76,7 @@ func (h *hello) sign(nonce string) error {
 		return err
 	}
 	h.Signature = base64.RawURLEncoding.EncodeToString(sig)
-	if h.JWT = k.jwt; k.jwt == "" {
-		h.NKey = k.public
-	}
+	h.NKey = k.public
 	return nil
 }
 
@@ -90,7 +89,7 @@ func (c Credentials) accepts(h *hello, nonce string) bool {
 	if c.Key == nil {
 		return true
 	}
-	if c.Key.jwt != "" || !same(c.Key.public, h.NKey) {
+	if c.Key.hasJWT || !same(c.Key.public, h.NKey) {
 		return false
 	}
 	pub, err := nkeys.FromPublicKey(h.NKey)
