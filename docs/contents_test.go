@@ -57,7 +57,8 @@ var contents = []chapter{
 		{"cluster.md", "Clusters", 1200, "How do I start `ps` and `worker` processes, with gossip or in containers? Which ports do they need?"},
 		{"security.md", "Security", 1300, "How do I set up TLS and credentials? Which processes are trusted? What about proxies?"},
 		{"operations.md", "Operations", 1300, "How do I stop, back up and restore jobs, add or remove servers, and use replicas?"},
-		{"compatibility.md", "Compatibility", 550, "What stays compatible, and how do I upgrade?"},
+		{"compatibility.md", "Compatibility", 400, "What stays compatible? Can processes of different versions work together?"},
+		{"../CHANGELOG.md", "Changelog", 0, "What has changed in each release, and how do I upgrade?"},
 	}},
 	{"Use built-in models, or Go", []listedPage{
 		{"data.md", "Your own data", 1700, "How do I train on a CSV, Parquet or Excel file without code, and predict with the model?"},
@@ -94,7 +95,6 @@ var contents = []chapter{
 		{"internals/measuring.md", "Measuring", 0, "How do I measure the benchmarks again?"},
 		{"internals/protocol.md", "Protocol", 0, "What do processes send and store?"},
 		{"internals/messages.md", "Messages", 0, "Which header fields, kinds of messages and error codes exist?"},
-		{"internals/older-releases.md", "Older releases", 0, "How do I upgrade from an older release?"},
 	}},
 }
 

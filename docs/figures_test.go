@@ -63,8 +63,8 @@ func TestNoCommits(t *testing.T) {
 		if strings.HasPrefix(page, "reference/") || page == "../CONTRIBUTING.md" {
 			continue
 		}
-		if page == "internals/older-releases.md" {
-			text = regexp.MustCompile(`(?s)\| commits \|.*?\n\n`).ReplaceAllString(text, "")
+		if page == "../CHANGELOG.md" {
+			text = regexp.MustCompile(`(?s)\| commits \|.*`).ReplaceAllString(text, "")
 		}
 		if strings.Contains(strings.Join(strings.Fields(text), " "), "previous release") {
 			t.Errorf("%s speaks of the previous release: name a version, or give only today's state", page)

@@ -16,7 +16,7 @@ const whereFactsLive = `Do not shorten the sentences. Move facts instead, each b
   is reported by a message when it happens: that message, with the remedy, and its test
   is a format: docs/internals/protocol.md
   is a mechanism, a threshold or a reason: the comment of the code that has it
-  tells of a trial or an earlier release: the commit; an upgrade step goes to docs/compatibility.md`
+  tells of a trial or an earlier release: the commit; an upgrade step goes to CHANGELOG.md`
 
 // problemsOfContents compares the pages, given by their paths, with the table of contents and its limits.
 func problemsOfContents(all map[string]string) []string {

@@ -42,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
+          fetch-depth: 0 # Some tests and .ci/lint-python compare with released commits.
       - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
       # Each stage compiles other tests, so it prefers its own cache, and otherwise starts from that of any stage.
       - uses: actions/cache@v4
