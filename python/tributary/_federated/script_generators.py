@@ -34,7 +34,7 @@ class ScriptGenerators:
         if self._is_loaded:
             return
         self._is_loaded = True
-        if saved := _File(call["generators"], "the resumed run", "").load():
+        if saved := _File(call["generators"], "the resumed run").load():
             self._apart = saved["apart"]
             self._drawn = set(saved["states"])
             random_states.set_states(saved["states"])
@@ -64,7 +64,7 @@ class ScriptGenerators:
         if self._is_saved or "write" not in call["generators"]:
             return False
         self._is_saved = True
-        file = _File({"write": call["generators"]["write"]}, f"round {call['round']}", "")
+        file = _File({"write": call["generators"]["write"]}, f"round {call['round']}")
         states = {name: state for name, state in self._states.items() if name in self._drawn}
         file.load().update(states=states, apart=self._apart)
         return file.store()
