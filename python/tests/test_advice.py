@@ -20,7 +20,7 @@ from sites import Regression
 from test_embeddings import Case, exported
 from test_epochs import flat, loss_of, network, warnings
 from test_exports import click, rows_of
-from tributary.exported import map_tensors
+from tributary._tables.exported import map_tensors
 
 setUpModule = test_embeddings.setUpModule
 SMALL = {"shards": 1}

@@ -11,7 +11,7 @@ import torch
 
 import tributary
 from cluster import PS, Cluster
-from tributary import job_queries
+from tributary._launch import job_queries
 
 OPTIONS = dict(rule="sgd", lr=0.1, momentum=0.5, steps=3)
 

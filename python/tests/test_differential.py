@@ -27,7 +27,7 @@ import idioms
 import keepers
 import tributary
 from cluster import LONG, SOAK, Cluster, until
-from tributary import wrapping  # noqa: F401 (the forked processes must not import it each)
+from tributary._wrap import wrapping  # noqa: F401 (the forked processes must not import it each)
 
 torch.set_num_threads(1)
 optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds

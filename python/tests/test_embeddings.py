@@ -24,7 +24,7 @@ import tributary
 from cluster import PS, PYTHONPATH, Cluster, long, until
 from test_kills import Script
 from test_models import Scaler
-from tributary.exported import map_tensors
+from tributary._tables.exported import map_tensors
 from tributary.worker import program
 
 torch.set_num_threads(1)

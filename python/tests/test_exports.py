@@ -19,7 +19,7 @@ from test_embeddings import Case, Net, exported, plain_step
 from tributary._base import scratch
 from tributary._launch.exporting import temporary_export
 from tributary._tables import row_files
-from tributary.exported import map_tensors
+from tributary._tables.exported import map_tensors
 
 setUpModule = test_embeddings.setUpModule
 
@@ -105,7 +105,7 @@ class Exports(Case):
         click(model, opt, 0)
         file = self.export(opt.job, 1)
         for options, warnings in (({}, 1), ({"freeze": True}, 0), ({"freeze": False}, 0)):
-            with mock.patch("tributary.tables.log") as log:
+            with mock.patch("tributary._tables.tables.log") as log:
                 self.join(torch.nn.Sequential(tributary.Embedding.load(file, **options), torch.nn.Linear(2, 1)))
             self.assertEqual(["freeze=False" in call.args[0] for call in log.warning.call_args_list], [True] * warnings)
 

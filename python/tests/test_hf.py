@@ -350,7 +350,7 @@ class HuggingFace(unittest.TestCase):
         for job, cls, accepts, warns in ("uses", Trainer, True, False), ("ignores", Ignores, True, True), ("advised", Ignores, False, False):
             model = llama.llama()
             model.accepts_loss_kwargs = accepts
-            with self.subTest(job), mock.patch("tributary.hf_subclasses.log") as log:
+            with self.subTest(job), mock.patch("tributary.hf._subclasses.log") as log:
                 cls(model, llama.arguments(self.dir / job, max_steps=1, save_strategy="no"), train_dataset=llama.examples(), data_collator=llama.collate,
                     job=job, ranks=2).train()
                 self.assertEqual(log.warning.call_count, warns)

@@ -15,7 +15,8 @@ import torch.nn.functional as F
 
 import tributary
 from cluster import PS
-from tributary import columns, loss_process
+from tributary import columns
+from tributary._losses import loss_process
 
 torch.set_num_threads(1)
 

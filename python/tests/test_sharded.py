@@ -18,7 +18,7 @@ from groups import TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_o
 from test_ddp import ROOT
 from test_epochs import warnings
 from tributary.model import digest
-from tributary.sharded import site_of
+from tributary._loop.sharded import site_of
 from tributary.worker import program
 
 

@@ -114,7 +114,7 @@ class Learners(Groups):
                 atexit._run_exitfuncs()
 
         def only_first_closes(sync):
-            with mock.patch("tributary.sharded.PATIENCE", 0.1):
+            with mock.patch("tributary._loop.sharded.PATIENCE", 0.1):
                 if dist.get_rank() == 0:
                     sync.close()
                 dist.barrier()

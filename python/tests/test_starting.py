@@ -14,7 +14,7 @@ import torch
 import tributary
 from cluster import progress_in_log, until
 from test_arguments import WithCluster, backward, dataset, network
-from tributary.messages import in_python_terms
+from tributary._base.messages import in_python_terms
 
 
 def train(opt, model, batches=None):

@@ -8,7 +8,7 @@ import torch
 
 import tributary
 from test_epochs import Jobs, flat, loss_of, network, numbered, warnings
-from tributary.siblings import siblings
+from tributary._loop.siblings import siblings
 
 STEPS = 6
 

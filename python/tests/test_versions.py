@@ -31,7 +31,7 @@ class Versions(unittest.TestCase):
                     tributary.join("x", {"w": [0.0]})
 
     def test_older_package(self):
-        worker = Worker(["--offline"])
+        worker = Worker(["--simulate"])
         self.addCleanup(worker.close)
         with self.assertRaisesRegex(tributary.TributaryError, "are of different releases") as caught:
             worker.ask("version")

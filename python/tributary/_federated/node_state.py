@@ -18,7 +18,7 @@ class NodeState(CallState):
     """A node's state during one call of `fit`. `place` is the call's entry `node_state`."""
 
     def __init__(self, worker: Worker, place: dict[str, int], where: str) -> None:
-        super().__init__({}, where, "")
+        super().__init__({}, where)
         self._worker = worker
         self._at = place["at"]
         self.size = place["bytes"]  # of the encoded state; `store` changes it
