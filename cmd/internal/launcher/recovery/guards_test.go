@@ -200,7 +200,7 @@ func TestPartsThatServersDoNotListAreNotLost(t *testing.T) {
 		if lost, err := r.cluster().isLost(r.Context(), j, ledger.CheckpointID{}); lost || err != nil {
 			r.Errorf("a start that needs no files is lost: %v, %v", lost, err)
 		}
-		j.Record.Submission = 0
+		j.Record.Submission = j.Record.DerivedID()
 		if lost, err := r.cluster().isLost(r.Context(), j, j.State.Newest()); lost || err != nil {
 			r.Errorf("a checkpoint of the first releases is lost: %v, %v", lost, err)
 		}

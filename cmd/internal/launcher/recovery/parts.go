@@ -47,10 +47,10 @@ func (c Cluster) startsFromFiles(ctx context.Context, rec *job.Record) (bool, er
 	return false, stored.Close()
 }
 
-// isLost is like lacksParts, but never judges a job without a submission ID. Such a job may have files in the format of
-// the first releases, which servers read but do not list.
+// isLost is like lacksParts, but never judges a job that was stored without a submission ID. Such a job may have files
+// in the format of the first release, which a server lists only after it has rewritten them.
 func (c Cluster) isLost(ctx context.Context, j *localrun.History, id ledger.CheckpointID) (bool, error) {
-	if j.Record.Submission == 0 {
+	if j.Record.Submission.IsDerived() {
 		return false, nil
 	}
 	return c.lacksParts(ctx, j, id)
