@@ -14,14 +14,13 @@ import (
 // A replica of a checkpoint file on another server has the same name and the same bytes.
 
 // List calls found for each of the job's files whose checkpoint wanted accepts, including those in left-behind. It
-// passes the checksum in the file's seal (trailer), or 0 if there is none, and does not verify it. Files in the legacy
-// format do not name their job and are skipped.
+// passes the checksum in the file's seal (trailer), or 0 if there is none, and does not verify it.
 func (d Dir) List(wanted func(ledger.CheckpointID) bool, found func(p ledger.Part, seal uint32)) (err error) {
 	serves := map[int]bool{}
 	for _, in := range []string{filepath.Join(d.Path, leftBehind), d.Path} {
 		err = errors.Join(err, Dir{Path: in}.each(func(string) bool { return true }, func(name string) error {
 			id, shard, ok := parseName(name)
-			if !ok || isLegacy(name) || shard < 0 || shard >= ledger.MaxShards || !wanted(id) {
+			if !ok || shard < 0 || shard >= ledger.MaxShards || !wanted(id) {
 				return nil
 			}
 			if _, known := serves[shard]; !known {
@@ -88,10 +87,8 @@ func (d Dir) ReadAt(p ledger.Part, b []byte, at int64) (piece []byte, size int64
 // checksum. If the data is incomplete or belongs to another part or job, the error wraps [ErrCorrupt] and nothing
 // changes.
 func (d Dir) Receive(p ledger.Part, fill func(io.WriterAt) error) (seal uint32, err error) {
-	if d.marked(p.Shard) != nil || !d.Serves(p.Shard) { // marked adopts legacy files
-		if err := d.Mark(p.Shard); err != nil {
-			return 0, err
-		}
+	if err := d.Mark(p.Shard); err != nil {
+		return 0, err
 	}
 	err = replace(d.file(p.Shard, p.Cut), func(f *os.File) error {
 		if err := fill(f); err != nil {

@@ -23,30 +23,15 @@ import (
 // verified against its seal with plain reads before bbolt maps it. This detects accidental damage only: any user that
 // can write to the folder can forge a seal.
 const (
-	format       = 1
-	withAhead    = 3 // the manifest's format if a chunk is ahead of the checkpoint, which older programs would misread
-	withUneven   = 4 // the same if a rank is behind the checkpoint
-	withPieces   = 5 // the same if a state is saved in pieces, which older programs would skip
-	mark         = "TRIBSECT"
-	sealMagic    = "TRIBCUT"
-	sealLen      = len(sealMagic) + 1 + 4 // the same in later formats
-	manifestName = "manifest"
+	format         = 1
+	manifestFormat = 5 // the newest format of a manifest; each one only adds sections to those before it
+	mark           = "TRIBSECT"
+	sealMagic      = "TRIBCUT"
+	sealLen        = len(sealMagic) + 1 + 4 // the same in later formats
+	manifestName   = "manifest"
 	// txBytes limits the size of a bbolt transaction, and so the extra memory that a write needs.
 	txBytes = 4 << 20
 )
-
-// formatOf returns the oldest format of a manifest that may list section s of the checkpoint at the given step.
-func formatOf(s *snapshot.Section, step uint64) int {
-	switch _, isPiece := snapshot.StatePieceOf(s.Name); {
-	case isPiece:
-		return withPieces
-	case s.Name == snapshot.Applied && ledger.RankStepsOf(step, s.F64).Behind > 0:
-		return withUneven
-	case s.Name == snapshot.Ahead:
-		return withAhead
-	}
-	return format
-}
 
 // Manifest describes the contents of a checkpoint file.
 type Manifest struct {
@@ -183,7 +168,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if m.Format < 1 {
 		return nil, fmt.Errorf("%w: the manifest names no format", ErrCorrupt)
 	}
-	return &m, checkFormat(m.Format, withPieces)
+	return &m, checkFormat(m.Format, manifestFormat)
 }
 
 // guard calls f and converts panics to errors: those of bbolt, and faults on mapped pages that the disk cannot read.

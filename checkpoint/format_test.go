@@ -185,17 +185,6 @@ func TestNewerFormat(t *testing.T) {
 	}
 }
 
-// A program that skipped the pieces of a state would resume without it. Other files keep the format of earlier releases.
-func TestFormatOfStatesInPieces(t *testing.T) {
-	ahead := snapshot.Section{Name: snapshot.Ahead, F64: []float64{1}}
-	for name, want := range map[string]int{"rank/3": withAhead, "rank/3/body/0/5": withPieces, "client/3/head/0/5": withPieces} {
-		_, _, file := saved(t, []snapshot.Section{{Name: name, Raw: []byte("state")}, ahead})
-		if m, err := readManifest(file); err != nil || m.Format != want {
-			t.Errorf("with the section %s: %+v, %v, want the format %d", name, m, err, want)
-		}
-	}
-}
-
 // A sealed file may lack what it must have, by a fault of ours.
 func TestSealedNonsense(t *testing.T) {
 	value := func(s snapshot.Section) []byte { return appendSection([]byte(mark), &s) }
@@ -291,7 +280,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{"format":6}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeManifest(b)
-		if err == nil && (m.Format < format || m.Format > withPieces) {
+		if err == nil && (m.Format < format || m.Format > manifestFormat) {
 			t.Errorf("%+v, %v", m, err)
 		}
 	})

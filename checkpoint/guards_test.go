@@ -107,16 +107,6 @@ func TestMakeRoomReportsWhatStays(t *testing.T) {
 	}
 }
 
-// An older program would resume all ranks at the checkpoint's step, and skip batches.
-func TestRankBehindTheCheckpointRaisesTheFormat(t *testing.T) {
-	for slowest, want := range map[float64]int{20: format, 19: withUneven} {
-		_, _, name := saved(t, []snapshot.Section{{Name: snapshot.Applied, F64: []float64{20 + slowest, 20, slowest}}})
-		if m, err := readManifest(name); err != nil || m.Format != want {
-			t.Errorf("with a rank at step %v: got %+v, %v; want the format %d", slowest, m, err, want)
-		}
-	}
-}
-
 func TestUploadedCheckpointCanBeHeld(t *testing.T) {
 	d := Dir{Path: t.TempDir()}
 	must(t, os.WriteFile(d.file(2, ledger.CheckpointID{}), streamOf(t, 2, sample()), 0o600))

@@ -28,11 +28,6 @@ func (d Dir) Read(shard int, id ledger.CheckpointID, want func(Entry) bool, each
 		if err := c.check(shard, id); err != nil {
 			return err
 		}
-		if isLegacy(name) && len(d.Job) > 0 {
-			if c.Job, err = os.ReadFile(d.mark(shard)); err != nil {
-				return err
-			}
-		}
 		if err := d.checkJob(c.Manifest); err != nil {
 			return err
 		}

@@ -28,12 +28,15 @@ func (d Dir) Create(shard int, id ledger.CheckpointID) (*Writer, error) {
 	if err := d.marked(shard); err != nil {
 		return nil, err
 	}
-	name := d.file(shard, id)
+	return d.create(d.file(shard, id), shard, id)
+}
+
+func (d Dir) create(name string, shard int, id ledger.CheckpointID) (*Writer, error) {
 	f, err := atomicfile.Create(name, fileMode)
 	if err != nil {
 		return nil, err
 	}
-	return &Writer{name: name, pages: pageWriter{f: f, syncing: d.Syncing, m: &Manifest{Format: format, Timeline: id.Timeline, Step: id.Step, Shard: shard, Job: d.Job}}}, nil
+	return &Writer{name: name, pages: pageWriter{f: f, syncing: d.Syncing, m: &Manifest{Format: manifestFormat, Timeline: id.Timeline, Step: id.Step, Shard: shard, Job: d.Job}}}, nil
 }
 
 // Add writes the sections, which the caller may change afterwards.
@@ -160,7 +163,6 @@ func (w *pageWriter) transact(sections []snapshot.Section, last bool) error {
 				return err
 			}
 			w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):]))
-			w.m.Format = max(w.m.Format, formatOf(s, w.m.Step))
 		}
 		if !last {
 			return nil

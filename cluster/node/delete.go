@@ -55,14 +55,21 @@ func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority
 	if err == nil && c.decided != nil {
 		n.warnOfUnusedBackup(rec.Name, c.decided.Sum())
 	}
-	if err != nil || !c.replaced() {
+	if err != nil {
 		return err
 	}
-	if c.folder.Revision == 0 && !n.opts.Compiler.Same(c.folder.Record.Origin, rec.Origin) {
-		return nil // without a label, checkpoint.Dir.Mark moves the old files shard by shard
-	}
 	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: rec.Origin, SameJob: n.opts.Compiler.Same}
-	return dir.MakeRoom("submission-"+c.folder.Record.Submission.String(), textFiles...)
+	// Without a label, checkpoint.Dir.Mark moves the files of another job shard by shard.
+	if c.replaced() && (c.folder.Revision != 0 || n.opts.Compiler.Same(c.folder.Record.Origin, rec.Origin)) {
+		if err := dir.MakeRoom("submission-"+c.folder.Record.Submission.String(), textFiles...); err != nil {
+			return err
+		}
+	}
+	const firstRelease = 2 // its numerics version
+	if err := dir.Migrate(rec.Numerics == firstRelease); err != nil { // A shard that needs one of them reports that.
+		n.opts.Logger.Warn("any checkpoints of the first release are not converted; restart this server to try again", "job", rec.Name, "err", err)
+	}
+	return nil
 }
 
 // removeDeletedAmong removes the files of those named jobs that are deleted, and logs any failure. It reads only their

@@ -260,7 +260,7 @@ func passed(model string, n int) (path [][]float64, err error) {
 			if f.Left || err != nil {
 				continue
 			}
-			sections, lerr := checkpoint.Dir{Path: filepath.Dir(f.Path)}.Load(f.Shard, f.Cut)
+			sections, lerr := f.Sections()
 			if errors.Is(lerr, os.ErrNotExist) { // A running server has just replaced the file.
 				continue
 			}
