@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -38,58 +39,76 @@ func former(t *testing.T, a authority.Authority, job string, ds ...*ledger.Decis
 	}
 }
 
-// formerly reads decisions as these programs did.
-func formerly(ctx context.Context, a authority.Authority, job string) (n int, err error) {
-	entries, err := a.List(ctx, "log."+job+".")
-	for _, e := range entries {
-		d, derr := ledger.Decode(e.Value)
-		if derr != nil {
-			return n, derr
-		}
-		if n++; d.N != uint64(n) {
-			return n, errors.New("a gap")
-		}
+// migrate does what a coordinator does at its start, and returns the number of decisions that it has converted.
+func migrate(t *testing.T, a authority.Authority) (kept int) {
+	t.Helper()
+	s, err := ReadDecided(t.Context(), a, "j", ledger.State{})
+	if err == nil {
+		err = s.Migrate(t.Context(), a, "j", func(ds []*ledger.Decision) error { kept = len(ds); return nil })
 	}
-	return n, err
+	if err != nil {
+		t.Fatal(err)
+	}
+	return kept
 }
 
-// Former decisions are replaced by a record, also if that is broken off, and earlier programs
-// refuse what they find at each moment: none of them begins the job anew.
-func TestReplace(t *testing.T) {
-	for _, n := range []int{0, 1, 2, 5, 2500} {
+func TestFormerDecisionsBecomeOneRecord(t *testing.T) {
+	for _, n := range []int{1, 2, 5, 2500} {
 		a, ctx := authority.NewMemory(nil), t.Context()
 		var ds []*ledger.Decision
 		for i := range n {
 			ds = append(ds, &ledger.Decision{Kind: ledger.Close, Step: uint64(i)})
 		}
 		former(t, a, "j", ds...)
-		s, err := ReadDecided(ctx, a, "j", ledger.State{})
-		if err != nil || s.Sum().N != uint64(n) {
-			t.Fatalf("%d decisions: %+v, %v", n, s, err)
+		before, err := ReadDecided(ctx, a, "j", ledger.State{})
+		if err != nil || before.Sum().N != uint64(n) {
+			t.Fatalf("%d decisions: %+v, %v", n, before, err)
 		}
-		rec := ledger.Sum(ledger.State{}, append(ds, &ledger.Decision{N: uint64(n) + 1, Kind: ledger.Finish}))
-		revision, err := s.Replace(ctx, a, "j", rec.Encode())
+		if kept := migrate(t, a); kept != n {
+			t.Errorf("%d of %d decisions are kept", kept, n)
+		}
+		if _, err := before.Replace(ctx, a, "j", before.Encode()); !errors.Is(err, authority.ErrConflict) {
+			t.Errorf("a stale reader replaces the record: %v", err)
+		}
+		if _, err := a.CAS(ctx, authority.Op{Key: "log.j.0000000002", Value: []byte(`"the marker of release 0.10.0"`)}); err != nil {
+			t.Fatal(err)
+		}
+		if kept := migrate(t, a); kept != 0 {
+			t.Errorf("%d decisions are converted again", kept)
+		}
+		if entries, err := a.List(ctx, ""); err != nil || len(entries) != 1 {
+			t.Errorf("%d decisions: %d keys stay, %v", n, len(entries), err)
+		}
+		if s, err := ReadDecided(ctx, a, "j", ledger.State{}); err != nil || s.Revision == 0 || s.Sum().N != uint64(n) {
+			t.Errorf("%d decisions: %+v, %v", n, s, err)
+		}
+	}
+}
+
+// Of the halt of a job without decisions and the write of its first record, only the earlier succeeds.
+func TestHaltExcludesTheFirstRecord(t *testing.T) {
+	for _, haltsFirst := range []bool{true, false} {
+		a, ctx := authority.NewMemory(nil), t.Context()
+		revision, err := a.CAS(ctx, authority.Op{Key: JobKey("j"), Value: []byte("{}")})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := formerly(ctx, a, "j"); err == nil {
-			t.Errorf("%d decisions: an earlier program goes on before all of them are dropped", n)
+		write := func() error {
+			_, err := new(Decided).Replace(ctx, a, "j", ledger.Sum(ledger.State{}, []*ledger.Decision{{N: 1, Kind: ledger.Finish}}).Encode())
+			return err
 		}
-		if _, err := s.Replace(ctx, a, "j", rec.Encode()); !errors.Is(err, authority.ErrConflict) {
-			t.Errorf("replaced twice: %v", err)
+		halt := func() error {
+			return store.HaltOutdated(ctx, a, authority.Entry{Key: JobKey("j"), Revision: revision}, new(Decided), store.LostJob{})
 		}
-		if err := DropFormer(ctx, a, "j"); err != nil {
-			t.Fatal(err)
+		first, second := write, halt
+		if haltsFirst {
+			first, second = halt, write
 		}
-		if _, err := formerly(ctx, a, "j"); err == nil {
-			t.Errorf("%d decisions: an earlier program goes on", n)
+		if err, late := first(), second(); err != nil || !errors.Is(late, authority.ErrConflict) {
+			t.Errorf("halts first %v: %v, and then %v", haltsFirst, err, late)
 		}
-		entries, err := a.List(ctx, "")
-		if err != nil || len(entries) != 2 {
-			t.Errorf("%d decisions: %d keys stay, %v", n, len(entries), err)
-		}
-		if s, err = ReadDecided(ctx, a, "j", ledger.State{}); err != nil || s.Revision != revision || !s.Sum().Finished {
-			t.Errorf("%d decisions: %+v, %v", n, s, err)
+		if s, err := ReadDecided(ctx, a, "j", ledger.State{}); err != nil || (s.Revision == 0) != haltsFirst {
+			t.Errorf("halts first %v: read %+v, %v", haltsFirst, s, err)
 		}
 	}
 }
@@ -105,23 +124,11 @@ func (s busyStore) List(ctx context.Context, prefix string) ([]authority.Entry, 
 	return s.Authority.List(ctx, prefix)
 }
 
-// The coordinator may write a job's first record just after a reader has found none.
-func TestReadWhileFirstRecordIsWritten(t *testing.T) {
-	for _, ds := range [][]*ledger.Decision{nil, {{Kind: ledger.Close}, {Kind: ledger.Close, Step: 1}, {Kind: ledger.Close, Step: 2}}} {
-		a, ctx := authority.NewMemory(nil), t.Context()
-		former(t, a, "j", ds...)
-		rec := ledger.Sum(ledger.State{}, append(ds, &ledger.Decision{N: uint64(len(ds)) + 1, Kind: ledger.Finish}))
-		write := func() {
-			s, err := ReadDecided(ctx, a, "j", ledger.State{})
-			if err == nil {
-				_, err = s.Replace(ctx, a, "j", rec.Encode())
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		if s, err := ReadDecided(ctx, busyStore{a, write}, "j", ledger.State{}); err != nil || !s.Sum().Finished {
-			t.Errorf("with %d former decisions, the reader misses the record: %v", len(ds), err)
-		}
+// The coordinator may convert a job's decisions just after a reader has found no record.
+func TestReadWhileDecisionsAreConverted(t *testing.T) {
+	a := authority.NewMemory(nil)
+	former(t, a, "j", &ledger.Decision{Kind: ledger.Close}, &ledger.Decision{Kind: ledger.Finish})
+	if s, err := ReadDecided(t.Context(), busyStore{a, func() { migrate(t, a) }}, "j", ledger.State{}); err != nil || !s.Sum().Finished {
+		t.Errorf("the reader misses the record: %v", err)
 	}
 }

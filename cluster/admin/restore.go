@@ -180,16 +180,12 @@ func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	if err != nil {
 		return err
 	}
-	refusal, err := store.Overwrite(ctx, a, store.FormerKey(name, 2), store.Refused) // [HaltOutdated] may have written it
-	if err != nil {
-		return err
-	}
-	// A server of an earlier release may have written a record after the halt. The job's key protects a job that exists.
+	// [HaltOutdated] may have left a value there. The job's key protects a job that exists.
 	record, err := store.Overwrite(ctx, a, RecordKey(name), r.Decided.Encode())
 	if err != nil {
 		return err
 	}
-	ops := []authority.Op{refusal, record, {Key: JobKey(name), Value: b}}
+	ops := []authority.Op{record, {Key: JobKey(name), Value: b}}
 	if e, err := a.Get(ctx, LostKey(name)); err == nil {
 		ops = append(ops, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true})
 	}

@@ -23,11 +23,6 @@ func ReadDecided(ctx context.Context, a authority.Authority, job string, first l
 	return store.ReadDecided(ctx, a, job, first)
 }
 
-// DropFormer calls [store.DropFormer].
-func DropFormer(ctx context.Context, a authority.Authority, job string) error {
-	return store.DropFormer(ctx, a, job)
-}
-
 // LostKey calls [store.LostKey].
 func LostKey(job string) string {
 	return store.LostKey(job)

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"time"
 
@@ -48,28 +47,15 @@ func (r *jobRun) decided(ctx context.Context) (*store.Decided, error) {
 	}
 }
 
-// convert migrates decisions that an earlier release stored one by one into a single record. It first writes all of
-// them to decisions.jsonl, because the record keeps only the resulting state. It also completes an interrupted
-// migration.
+// convert migrates decisions that an earlier release stored one by one, and keeps them in decisions.jsonl.
 func (r *jobRun) convert(ctx context.Context, from *store.Decided) error {
-	if from.Revision > 0 {
-		return store.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
-	}
-	ds, err := from.Former()
-	if err != nil || len(ds) == 0 {
-		return err
-	}
-	if err = os.MkdirAll(r.report(), 0o755); err == nil {
-		err = metrics.WriteDecisions(r.report(), ds)
-	}
-	if err == nil {
-		from.Revision, err = from.Replace(ctx, r.node.opts.Auth, r.rec.Name, from.Encode())
-	}
-	if err != nil {
-		return fmt.Errorf("convert the decisions of an earlier version: %w", err)
-	}
-	r.log.Info("decisions of an earlier version converted", "number", len(ds))
-	return store.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
+	return from.Migrate(ctx, r.node.opts.Auth, r.rec.Name, func(ds []*ledger.Decision) error {
+		r.log.Info("converting the decisions of an earlier version", "number", len(ds))
+		if err := os.MkdirAll(r.report(), 0o755); err != nil {
+			return err
+		}
+		return metrics.WriteDecisions(r.report(), ds)
+	})
 }
 
 // note appends the new decisions in rec to the journal file j. It logs only the first of consecutive write failures.

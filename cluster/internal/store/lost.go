@@ -71,14 +71,14 @@ func HaltOutdated(ctx context.Context, a authority.Authority, entry authority.En
 	if err != nil {
 		return err
 	}
-	if len(ops) == 0 { // the first record comes with this key, so creating it proves that there is no record
-		ops = append(ops, authority.Op{Key: FormerKey(name, 2), Value: Refused})
+	if decided.Revision == 0 { // A batch cannot require a key to be absent, except by creating it.
+		ops = append(ops, decided.Replacement(name, []byte(withheld)))
 	}
 	lost, err := Overwrite(ctx, a, LostKey(name), why.Encode())
 	if err != nil {
 		return err
 	}
-	_, err = a.Batch(ctx, append(ops[:min(len(ops), authority.MaxBatch-2)], lost, authority.Op{Key: entry.Key, Expect: entry.Revision, Delete: true}))
+	_, err = a.Batch(ctx, append(ops, lost, authority.Op{Key: entry.Key, Expect: entry.Revision, Delete: true}))
 	return err
 }
 
