@@ -37,7 +37,7 @@ func TestStoreHasASizeOnlyOnDemand(t *testing.T) {
 		cas(t, a, authority.Op{Key: "a", Value: []byte("1")})
 		js, _ := jetstream.New(nc) // Only options can fail.
 		s, err := js.Stream(t.Context(), "KV_tributary")
-		if err := errors.Join(err, a.PutValues(t.Context(), "v", strings.NewReader("values"))); err != nil {
+		if err != nil {
 			t.Fatalf("%s: %v", limits, err)
 		}
 		if got := s.CachedInfo().Config.MaxBytes; got != want {

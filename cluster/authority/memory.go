@@ -25,7 +25,6 @@ type Memory struct {
 	expires map[string]time.Time // keys with a time to live
 	watches map[*memWatch]struct{}
 	timer   *time.Timer // the next expiry; only with the real clock
-	values  map[string]stored
 }
 
 // memItem is the newest revision of a key, kept after a deletion too.

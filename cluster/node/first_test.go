@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/checkpoint"
 	"tributary/client"
@@ -194,13 +195,21 @@ func TestFirstRefused(t *testing.T) {
 // servers' disks, and deleted when no job needs it there any more.
 func TestStoredFirst(t *testing.T) {
 	s := newStockCluster(t)
+	auth, err := authority.OpenJetStream(t.Context(), comm.Raw(s.link), authority.JetStreamOptions{Limit: patience})
+	noError(t, err)
+	s.auth = auth
+	js, err := jetstream.New(comm.Raw(s.link))
+	noError(t, err)
+	objects, err := js.CreateObjectStore(t.Context(), jetstream.ObjectStoreConfig{Bucket: "tributary-values"}) // as the first releases did
+	noError(t, err)
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(300_000)
 	for _, name := range []string{"old", "older"} {
 		rec := record(name, len(x))
 		rec.Initial = checkpoint.Digest(x)
-		noError(t, s.auth.(authority.Values).PutValues(t.Context(), rec.Initial, bytes.NewReader(wire.Bytes32(x))))
+		_, err := objects.PutBytes(t.Context(), rec.Initial, wire.Bytes32(x))
+		noError(t, err)
 		if _, err := admin.Submit(t.Context(), s.auth, rec); err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +217,7 @@ func TestStoredFirst(t *testing.T) {
 	s.begins("old", x)
 	stop()
 	left := func() int {
-		all, err := s.auth.(authority.StoredValues).ListValues(t.Context())
+		all, err := auth.ListValues(t.Context())
 		noError(t, err)
 		return len(all)
 	}

@@ -180,7 +180,8 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error { return n.receiveHeartbeats(ctx) })
 	g.Go(func() error { return n.sendHeartbeats(ctx) })
 	g.Go(func() error { return n.watchJobs(ctx, g) })
-	g.Go(func() error { return n.keepFirsts(ctx) })
+	g.Go(func() error { return n.migrateValues(ctx) })
+	g.Go(func() error { return n.keepRemovingForgotten(ctx) })
 	if !n.opts.OneMachine { // No other server could do better.
 		g.Go(func() error { return n.watchFitness(ctx) })
 	}
