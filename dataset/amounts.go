@@ -9,10 +9,6 @@ import (
 	"strings"
 )
 
-// AmountsReading is the version of the reading rules from which a label of whole amounts, such as prices, is a number.
-// It differs from [StandardReading] in nothing else, so schemas and job records keep that version.
-const AmountsReading = 7
-
 // minAmounts is the number of different values that whole amounts must exceed. Data sets with 100 classes are common.
 const minAmounts = 100
 
@@ -42,7 +38,7 @@ func hasLeadingZero(cell string) bool {
 // Classes are usually numbered without a gap, and each has several rows. read is the verdict on the label as amounts.
 func (v *survey) hasWholeAmounts(read *verdict) bool {
 	c := &v.columns[v.label]
-	if v.reading < AmountsReading || read.kind != number || namesCodes(c.name) {
+	if v.rules.AmountsAreClasses || read.kind != number || namesCodes(c.name) {
 		return false
 	}
 	rows := map[float64]int{}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"tributary/internal/reading"
 )
 
 // labelled returns a table of 600 rows with the given label.
@@ -51,19 +53,13 @@ func TestWholeAmounts(t *testing.T) {
 		"a word":               {label: but(9, "ask")},
 		"declared words":       {label: rent, source: Source{Words: []string{"y"}}},
 		"needs classes":        {label: rent, source: Source{Trial: Trial{Balance: true}}},
-		"reading 6":            {label: rent, source: Source{Reading: StandardReading}},
+		"reading 6":            {label: rent, source: Source{Rules: reading.Stored(6)}},
 	} {
-		if c.source.Reading == 0 {
-			c.source.Reading = AmountsReading
-		}
 		c.source.Missing = MissingMean
 		sum, err := described(t, labelled("y", c.label), c.source)
 		if err != nil || (sum.Regression != nil) != c.regression || strings.Contains(sum.Line(), "data.words=y gives classes") != c.regression {
 			t.Errorf("%s: got %s, %v", name, sum.Line(), err)
 		}
-	}
-	if sum, err := described(t, labelled("y", rent), Source{}); err != nil || sum.Regression != nil {
-		t.Errorf("a source that names no reading: got %s, %v", sum.Line(), err)
 	}
 }
 
@@ -73,19 +69,10 @@ func TestNamesOfCodes(t *testing.T) {
 		false: {"", "price", "paid", "highest bid", "VALID_DAYS", "classroom_size", "width", "zipped_bytes", "número"},
 	} {
 		for _, name := range names {
-			sum, err := described(t, labelled(name, prices("%d", 101, 800, 5)), Source{Reading: AmountsReading, Label: "2"})
+			sum, err := described(t, labelled(name, prices("%d", 101, 800, 5)), Source{Label: "2"})
 			if err != nil || (sum.Regression == nil) != want {
 				t.Errorf("%q: got %s, %v", name, sum.Line(), err)
 			}
 		}
-	}
-}
-
-// Release 0.9.0 refuses a schema of a later reading, and computes the same digest for a job with data.regression.
-func TestAmountsAreARegressionOfReadingSix(t *testing.T) {
-	text := labelled("rent", prices("%d", 101, 800, 5))
-	got, want := loadText(t, text, Source{Reading: AmountsReading}), loadText(t, text, Source{Reading: StandardReading, Regression: true})
-	if got.Digest != want.Digest || schemaText(t, got.Schema) != schemaText(t, want.Schema) {
-		t.Errorf("got %s, want %s", schemaText(t, got.Schema), schemaText(t, want.Schema))
 	}
 }

@@ -57,13 +57,13 @@ func (s *Schema) checkScales() error {
 // plainSchema is a schema without its methods for JSON.
 type plainSchema Schema
 
-// MarshalJSON writes both bounds of every numeric column, so that a reader can tell when one was deleted. A schema of
-// an earlier reading omits bounds of 0, which keeps stored records and digests as they are.
+// MarshalJSON writes both bounds of every numeric column, so that a reader can tell when one was deleted. A schema
+// without a reading omits bounds of 0, which keeps stored records and digests as they are.
 func (s Schema) MarshalJSON() ([]byte, error) {
 	if s.Standardized || s.Regression {
 		s.Format = standardFormat
 	}
-	if s.Reading < typedReading {
+	if s.Reading == 0 {
 		return json.Marshal(plainSchema(s))
 	}
 	columns := make([]boundedColumn, len(s.Columns))
@@ -113,7 +113,7 @@ func readSchemaText(path string) ([]byte, error) {
 		return b, nil // DecodeSchema reports what is wrong.
 	}
 	for _, c := range s.Columns {
-		if c.Levels == nil && (c.Min == nil || c.Max == nil) && (s.Reading >= typedReading || !c.omitsZero()) {
+		if c.Levels == nil && (c.Min == nil || c.Max == nil) && (s.Reading != 0 || !c.omitsZero()) {
 			return nil, fmt.Errorf(`%s: %w: %s lacks "min" or "max": give the range of its values, or list its words in "levels"`, path, ErrSchema, Printable(c.title()))
 		}
 		if c.Levels == nil && s.Standardized && (c.Center == nil || c.Scale == nil) {

@@ -23,8 +23,8 @@ const (
 func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	out := &Schema{Format: "csv", Header: v.header, Cells: len(v.columns), Filled: s.Missing == MissingMean,
 		Label: Column{Name: v.columns[v.label].name, At: v.label}}
-	if v.reading >= typedReading {
-		out.Reading = min(v.reading, StandardReading)
+	if !v.rules.IgnoresTypes { // Earlier versions stored none.
+		out.Reading = v.rules.Version()
 	}
 	var errs []error
 	verdicts := make([]verdict, len(v.columns))

@@ -45,10 +45,11 @@ func combine(sites []*SiteSchema) (*SiteSchema, error) {
 		return nil, err
 	}
 	first := sites[0].Schema
-	schema := &Schema{Format: "csv", Header: first.Header, Cells: first.Cells, Filled: true, Reading: first.Reading,
+	schema := &Schema{Format: "csv", Header: first.Header, Cells: first.Cells, Filled: true,
 		Standardized: first.Standardized, Regression: first.Regression}
 	counts := &siteCounts{Columns: []columnCounts{labels.counts()}}
 	for _, s := range sites {
+		schema.Reading = max(schema.Reading, s.Schema.Reading)
 		counts.Rows += s.counts.Rows
 		counts.Sites += max(1, s.counts.Sites)
 		counts.Drop = counts.Drop || s.counts.Drop
@@ -91,8 +92,13 @@ func checkSettings(sites []*SiteSchema) error {
 	a := sites[0]
 	for _, b := range sites[1:] {
 		switch x, y := a.Schema, b.Schema; {
-		case x.Reading != y.Reading || x.Standardized != y.Standardized:
-			return fmt.Errorf("%s and %s follow different versions of the rules for tables: write all schemas with the same --reading, or without it", a.Path, b.Path)
+		case x.Standardized != y.Standardized:
+			return fmt.Errorf("%s and %s scale numbers differently: write all schemas with the same --scaling, or without it", a.Path, b.Path)
+		case x.Reading != y.Reading && (x.Rules().UntypedSheets || y.Rules().UntypedSheets):
+			if y.Reading < x.Reading {
+				a, b = b, a
+			}
+			return fmt.Errorf("unlike %s, %s follows the rules for tables of an early release: %s", b.Path, a.Path, a.writeAgain())
 		case x.Header != y.Header:
 			return fmt.Errorf("only one of %s and %s describes a file with a header: give all files the same names of columns", a.Path, b.Path)
 		case !x.Header && x.Cells != y.Cells:

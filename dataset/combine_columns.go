@@ -194,7 +194,7 @@ func (g columnGroup) checkText(wordsOf func(siteColumn) []string, readOtherwise 
 
 // wordKey returns the form that all spellings of a word share at the site of c.
 func (c siteColumn) wordKey(word string) string {
-	return (&survey{reading: cmp.Or(c.site.Schema.Reading, NewestReading)}).key(word)
+	return (&survey{rules: c.site.Schema.Rules()}).key(word)
 }
 
 // words returns the sorted words of all sites, spelled as a file with all their rows would give them.

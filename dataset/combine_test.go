@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"tributary/internal/reading"
 )
 
 // fataler is what a test and a case of a property test share.
@@ -38,9 +40,6 @@ func jsonOf(t fataler, x any) string {
 func writtenSchema(t fataler, dir, name, text string, s Source) *SiteSchema {
 	t.Helper()
 	s.Name, s.Path = "csv", filepath.Join(dir, name+".csv")
-	if s.Reading == 0 {
-		s.Reading = AmountsReading
-	}
 	check(t, os.WriteFile(s.Path, []byte(text), 0o644))
 	site, _, err := s.SiteSchema()
 	check(t, err)
@@ -94,7 +93,7 @@ func drawTable(t *rapid.T, sites int) *drawnTable {
 	by := rapid.SampledFrom([]string{"chance", "label", "category"}).Draw(t, "split by")
 	gaps := rapid.SampledFrom([]float64{0, 0.1, 0.6}).Draw(t, "share of missing cells")
 	d := &drawnTable{names: []string{"y", "region", "x"}, source: Source{Name: "csv", Label: "y", Regression: label >= 2,
-		Reading: rapid.SampledFrom([]int{AmountsReading, AmountsReading, RangeReading}).Draw(t, "reading"),
+		ByRange: rapid.Bool().Draw(t, "by range"),
 		Missing: rapid.SampledFrom([]string{MissingMean, MissingMean, MissingDrop}).Draw(t, "missing")}}
 	for i := range kinds {
 		d.names = append(d.names, fmt.Sprint("c", i))
@@ -150,9 +149,9 @@ func wantSameEncoding(t *rapid.T, got, want *Schema, path string) {
 		t.Fatalf("got %s, want %s", jsonOf(t, got), jsonOf(t, want))
 	}
 	near := func(a, b float64) bool { return math.Abs(a-b) <= 1e-4*max(1, math.Abs(b)) }
-	for _, reading := range []int{0, RangeReading} { // The latter compares the ranges.
-		values := featureValues(t, got.ForReading(reading), path)
-		for name, x := range featureValues(t, want.ForReading(reading), path) {
+	for _, pair := range [][2]*Schema{{got, want}, {got.ByRange(), want.ByRange()}} { // The latter compares the ranges.
+		values := featureValues(t, pair[0], path)
+		for name, x := range featureValues(t, pair[1], path) {
 			if !slices.EqualFunc(values[name], x, near) {
 				t.Fatalf("%q is %v, want %v\ngot  %s\nwant %s", name, values[name], x, jsonOf(t, got), jsonOf(t, want))
 			}
@@ -219,7 +218,8 @@ func TestSitesThatReadDifferentlyAreRefused(t *testing.T) {
 	}{
 		{plain, plain, Source{Regression: true}, `is a number in south.json, and has classes in north.json: write all schemas with --regression, or for classes with --words "y"`},
 		{plain, plain, Source{Label: "x"}, "the same --label"},
-		{plain, plain, Source{Reading: RangeReading}, "the same --reading"},
+		{plain, plain, Source{ByRange: true}, "the same --scaling"},
+		{plain, plain, Source{Rules: reading.Stored(4)}, "an early release: write it again"},
 		{plain, plain, Source{Ignore: []string{"w"}}, `"w" is a feature in north.json, and not in south.json: give it one name in all files, or write the former with --ignore "w"`},
 		{plain, "1,a,0\n2,a,1\n", Source{}, "with a header"},
 		{"1,2,3,0\n2,2,3,1\n", "1,2,0\n2,2,1\n", Source{}, "give all files a header"},
@@ -292,7 +292,7 @@ func TestSitesWithOtherNotationsAreCombined(t *testing.T) {
 func TestCountsStayOutOfJobs(t *testing.T) {
 	dir := t.TempDir()
 	writtenSchema(t, dir, "north", table(20, "x,unused,y\n", func(i int) string { return fmt.Sprintf("%d,,%d", i*i, i%2) }), Source{})
-	source := Source{Name: "csv", Path: filepath.Join(dir, "north.csv"), Reading: AmountsReading}
+	source := Source{Name: "csv", Path: filepath.Join(dir, "north.csv")}
 	bare, _, err := source.Schema()
 	check(t, err)
 	load := func(schemaFile string) *Set {
@@ -324,12 +324,12 @@ func TestJobRefusesTheSchemaOfOneLabel(t *testing.T) {
 }
 
 func TestSiteWarnsOfAConstantColumn(t *testing.T) {
-	for _, reading := range []int{RangeReading, StandardReading} {
-		schema := writtenSchema(t, t.TempDir(), "north", "age,drug,dose,y\n30,0,0.1,a\n40,0,0.1,b\n", Source{Reading: reading}).Schema
+	for _, byRange := range []bool{true, false} {
+		schema := writtenSchema(t, t.TempDir(), "north", "age,drug,dose,y\n30,0,0.1,a\n40,0,0.1,b\n", Source{ByRange: byRange}).Schema
 		for rows, warns := range map[string]bool{"35,0,0.1,a\n36,,0.1,b\n": false, "35,0,0.1,a\n36,1,0.1,b\n": true, "35,1,0.1,a\n": true} {
 			_, notes, err := schema.ReadExamples(siteFile(t, "age,drug,dose,y\n"+rows), "")
 			if got := fmt.Sprint(notes); err != nil || strings.Contains(got, "as constant") != warns || strings.Contains(got, `has "drug" as constant`) != warns {
-				t.Errorf("reading %d, %q: got %q, %v", reading, rows, notes, err)
+				t.Errorf("by range %v, %q: got %q, %v", byRange, rows, notes, err)
 			}
 		}
 	}

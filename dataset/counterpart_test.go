@@ -69,7 +69,7 @@ func hired(t *testing.T, apart int) Source {
 	if err := os.WriteFile(path, []byte(b.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return Source{Name: "csv", Path: path, Columns: map[string]string{Counterpart: "sex"}}
+	return Source{Name: "csv", Path: path, ByRange: true, Columns: map[string]string{Counterpart: "sex"}}
 }
 
 // Rows of a data frame get the nearest row of the other group; the group is no feature.

@@ -41,7 +41,7 @@
 // rows, or more than 20 when some have fractions. With a unit, as in $1,250, they must exceed 4,096 or two thirds of
 // the rows. Other labels are classes, unless data.regression or the job's schema says otherwise.
 //
-// In a large table, whole amounts such as prices repeat too often for that test. From [AmountsReading] on, a label of
+// In a large table, whole amounts such as prices repeat too often for that test. A label of
 // whole numbers is therefore also continuous if it has more than 100 different values, a gap in their numbering, and a
 // value that occurs only once. It keeps its classes in two cases:
 //

@@ -26,7 +26,7 @@ func (s *Source) openFolder(dir string) (*dataFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &partsTable{folder: f, source: Source{Separator: s.Separator, Decimal: s.Decimal, Reading: s.reading(), Label: "first"}}
+	p := &partsTable{folder: f, source: Source{Separator: s.Separator, Decimal: s.Decimal, Rules: s.Rules, Label: "first"}}
 	if s.Label == "" || s.Label == "last" {
 		p.source.Label = "last" // Separators at the ends of lines then add no column.
 	}

@@ -9,6 +9,8 @@ import (
 	"io"
 	"regexp"
 	"strings"
+
+	"tributary/internal/reading"
 )
 
 // The formats of data frames, as a [Summary] names them.
@@ -68,7 +70,7 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 		return &dataFile{open: open, format: formatParquet}, nil
 	}
 	if startsWorkbook(raw) {
-		return s.sheet().convert(raw, s.reading())
+		return s.sheet().convert(raw, s.Rules)
 	}
 	br, g, _, err := openText(raw)
 	if err != nil {
@@ -79,7 +81,7 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 		data := &dataFile{open: open, format: formatCSV}
 		given, _ := Separator(s.Separator) // It is 0 if none is set. newRows reports a wrong one.
 		_, data.hasCRLines = endsLinesWithCR(head, given)
-		if s.reading() < 2 {
+		if s.Rules.AnyTextIsTable {
 			return data, nil
 		}
 		return data, notATable(head)
@@ -102,9 +104,9 @@ func (s *Source) rows(data *dataFile) (t *rowReader, err error) {
 	if data.format != formatParquet {
 		t, err = s.textRows(f, data)
 	} else if file, ok := f.(readCloser); ok {
-		t, err = parquetRows(file.Closer, f, s.reading())
+		t, err = parquetRows(file.Closer, f, s.Rules)
 	} else {
-		t, err = parquetRows(nil, f, s.reading())
+		t, err = parquetRows(nil, f, s.Rules)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -124,7 +126,7 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 	}
 	if data.format == formatJSON {
 		t = objectRows(s.objects(br, g), data.keys)
-	} else if t, err = newRows(br, csvOptions{separator: separator, last: s.Label == "" || s.Label == "last", keepsCR: data.keepsCR, reading: s.reading()}); err != nil {
+	} else if t, err = newRows(br, csvOptions{separator: separator, last: s.Label == "" || s.Label == "last", keepsCR: data.keepsCR, rules: s.Rules}); err != nil {
 		return nil, err
 	}
 	if len(data.numbers) > 0 {
@@ -140,7 +142,7 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 func ReadAsCSV(path string) ([]byte, error) {
 	var b []byte
 	var err error
-	if s := (&Source{}); isFolder(path) {
+	if s := plainCells(); isFolder(path) {
 		var data *dataFile
 		if data, err = s.openFolder(path); err == nil {
 			b, err = s.writeCSV(data)
@@ -156,8 +158,11 @@ func ReadAsCSV(path string) ([]byte, error) {
 	return b, nil
 }
 
+// plainCells returns the source of [ReadAsCSV]. Its callers store no version of the rules, so its rows never change.
+func plainCells() *Source { return &Source{Rules: reading.Stored(2)} }
+
 func asCSV(b []byte) ([]byte, error) {
-	s := &Source{}
+	s := plainCells()
 	data, err := s.openDataFile(fromMemory(b))
 	if err != nil {
 		return nil, err

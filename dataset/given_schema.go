@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// givenSchema returns the schema in s.SchemaFile with the scaling of s.Reading, or nil if s names none.
+// givenSchema returns the schema in s.SchemaFile, or nil if s names none.
 func (s *Source) givenSchema() (*Schema, error) {
 	if s.SchemaFile == "" {
 		return nil, nil
@@ -23,7 +23,10 @@ func (s *Source) givenSchema() (*Schema, error) {
 	if s.Regression && !schema.Regression {
 		return nil, fmt.Errorf("%s has classes, and data.regression is set: write it again with tributary data --regression", s.SchemaFile)
 	}
-	return schema.ForReading(s.Reading), nil
+	if s.ByRange {
+		schema = schema.ByRange()
+	}
+	return schema, nil
 }
 
 // useGivenSchema replaces the schema that was derived from the rows of set by the given one, and reads the

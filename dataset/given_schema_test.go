@@ -8,7 +8,7 @@ import (
 )
 
 func TestGivenSchemaHidesTheRows(t *testing.T) {
-	sample := Source{Name: "csv", Path: siteFile(t, "patient,age,diagnosis,y\na,20,flu,no\nb,80,cold,yes\n"), Label: "y"}
+	sample := Source{Name: "csv", Path: siteFile(t, "patient,age,diagnosis,y\na,20,flu,no\nb,80,cold,yes\n"), Label: "y", ByRange: true}
 	write := func() string {
 		schema, _, _ := sample.Schema() // So few rows cause doubts.
 		text, err := json.Marshal(schema)

@@ -51,7 +51,7 @@ func (v *survey) isHeader(label string) bool {
 	if v.repeats > 0 && v.first[v.label] != label && !v.repeatsAreHeaders() {
 		return false
 	}
-	return v.hasWordsAsNames(label) || v.reading >= 2 && v.hasOtherNames()
+	return v.hasWordsAsNames(label) || !v.rules.PlainHeaders && v.hasOtherNames()
 }
 
 // hasWordsAsNames reports whether the first line has a word above numbers, or only words that do not occur below.

@@ -67,7 +67,7 @@ func (s *indexSurvey) distinct() bool {
 func (v *survey) isFrameIndex(c *column) bool {
 	s := c.index
 	switch {
-	case v.reading < 2:
+	case v.rules.IndexIsFeature:
 		return false
 	case isStoredIndex(c.name) || c.storedIndex:
 		return true

@@ -19,7 +19,7 @@ func siteFile(t *testing.T, text string) string {
 }
 
 func TestClientsReadByTheSharedSchema(t *testing.T) {
-	schema, _, err := Source{Name: "csv", Path: siteFile(t, "age,ward,outcome\n20,icu,ill\n60,day,well\n20,day,well\n60,day,ill\n")}.Schema()
+	schema, _, err := Source{Name: "csv", Path: siteFile(t, "age,ward,outcome\n20,icu,ill\n60,day,well\n20,day,well\n60,day,ill\n"), ByRange: true}.Schema()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ type objectReader struct {
 
 	rest          io.Reader // The text that dec has not read.
 	started       bool
-	firstListOnly bool // What follows the first list is ignored, as in version 1 of the rules.
+	firstListOnly bool // What follows the first list is ignored.
 }
 
 // isObjects reports whether a text begins with a JSON object, or a list of them.
@@ -42,7 +42,7 @@ func newObjects(br *bufio.Reader, g *guard) *objectReader {
 // objects is newObjects with the source's rules.
 func (s *Source) objects(br *bufio.Reader, g *guard) *objectReader {
 	o := newObjects(br, g)
-	o.firstListOnly = s.reading() < 2
+	o.firstListOnly = s.Rules.AnyTextIsTable
 	return o
 }
 

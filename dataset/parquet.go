@@ -8,6 +8,8 @@ import (
 	"math"
 	"os"
 	"strconv"
+
+	"tributary/internal/reading"
 )
 
 // ColumnReader reads a data frame that is stored by columns, a batch of rows at a time.
@@ -52,7 +54,7 @@ func startsParquet(br *bufio.Reader) bool {
 
 // parquetRows reads the rows of a Parquet file, whose directory is at its end. If source is a plain file, it is read in place. Otherwise
 // content, which comes from a pipe or through gzip, is read into memory.
-func parquetRows(source any, content io.Reader, reading int) (*rowReader, error) {
+func parquetRows(source any, content io.Reader, rules reading.Rules) (*rowReader, error) {
 	if openParquet == nil {
 		return nil, errors.New(`is a Parquet file, and this program does not link the reader: import _ "tributary/dataset/parquet"`)
 	}
@@ -64,7 +66,7 @@ func parquetRows(source any, content io.Reader, reading int) (*rowReader, error)
 	if err != nil {
 		return nil, err
 	}
-	return columnRows(columns, reading), nil
+	return columnRows(columns, rules), nil
 }
 
 func randomAccess(source any, content io.Reader) (io.ReaderAt, int64, error) {
@@ -78,12 +80,12 @@ func randomAccess(source any, content io.Reader) (io.ReaderAt, int64, error) {
 }
 
 // columnRows turns batches of columns into rows. Numbers stay numbers: formatting and parsing them would take longer than all the rest.
-func columnRows(r ColumnReader, reading int) *rowReader {
+func columnRows(r ColumnReader, rules reading.Rules) *rowReader {
 	names := r.Names()
 	cells := make([]string, len(names), len(names)+1) // Data without labels get one more cell.
 	t := &rowReader{separator: ',', width: len(names), named: true, guard: &guard{}, closer: r, numbers: make([]float64, len(names)+1)}
 	t.top.notes, t.types = r.Notes(), make([]ColumnType, len(names))
-	if typed, ok := r.(interface{ Types() []ColumnType }); ok && reading >= typedReading {
+	if typed, ok := r.(interface{ Types() []ColumnType }); ok && !rules.IgnoresTypes {
 		t.types = typed.Types()
 	}
 	for i := range t.numbers {

@@ -2,15 +2,13 @@ package dataset
 
 import "slices"
 
-// ForReading returns the schema for a job with the given version of the reading rules. Before [StandardReading], that
-// is the schema by range that the same rows would have given. For later versions and for 0, it is s itself.
-func (s *Schema) ForReading(reading int) *Schema {
-	if !s.Standardized || reading == 0 || reading >= StandardReading {
+// ByRange returns the schema with the scaling by range that the same rows would have given.
+func (s *Schema) ByRange() *Schema {
+	if !s.Standardized {
 		return s
 	}
 	ranged := *s
 	ranged.Standardized = false
-	ranged.Reading = min(s.Reading, RangeReading)
 	ranged.Columns = slices.Clone(s.Columns)
 	for i := range ranged.Columns {
 		ranged.Columns[i].Center, ranged.Columns[i].Scale = 0, 0
@@ -27,7 +25,7 @@ func (s *Schema) Ranges() *Ranges {
 	if s == nil || !s.Standardized {
 		return nil
 	}
-	return &Ranges{standard: s.features(), ranged: s.ForReading(RangeReading).features()}
+	return &Ranges{standard: s.features(), ranged: s.ByRange().features()}
 }
 
 // FromStandard returns the standardised examples x scaled by range. If r is nil, it returns x itself.

@@ -25,8 +25,8 @@ func DecodeSchema(b []byte) (*Schema, error) {
 	if err := json.Unmarshal(b, s); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSchema, err)
 	}
-	if s.Reading > StandardReading {
-		return nil, fmt.Errorf("%w: it has the reading %d, and this program knows up to %d: upgrade it", ErrSchema, s.Reading, StandardReading)
+	if err := s.Rules().Check(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrSchema, err)
 	}
 	if err := s.checkScales(); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func printable(out *Reader, err error) (*Reader, error) {
 // newReader returns a reader that skips rows without any value, as training does, unless keepEmpty is set.
 func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, keepEmpty bool) (*Reader, error) {
 	out := &Reader{features: s.features(), keepEmpty: keepEmpty}
-	source := &Source{Separator: separator, Reading: max(s.Reading, 2), Label: "first"}
+	source := &Source{Separator: separator, Rules: s.Rules(), Label: "first"}
 	if f, ok := r.(*os.File); ok && s.Format == "csv" && sheet.name == "" && isFolder(f.Name()) {
 		data, err := source.openFolder(f.Name())
 		if err != nil {
@@ -114,7 +114,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 	out.buffer = bufio.NewReaderSize(g, headBytes)
 	if s.Format == "csv" && startsWorkbook(out.buffer) {
 		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
-		data, err := sheet.convert(out.buffer, s.Reading)
+		data, err := sheet.convert(out.buffer, s.Rules())
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +132,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 	}
 	if s.Format == "csv" && startsParquet(out.buffer) {
 		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
-		t, err := parquetRows(r, out.buffer, s.Reading)
+		t, err := parquetRows(r, out.buffer, s.Rules())
 		if err != nil {
 			return nil, err
 		}
@@ -254,7 +254,7 @@ func (r *Reader) whole(s *Schema, source *Source, data *dataFile) error {
 
 // openCSV prepares r to read the rows of a CSV file.
 func (r *Reader) openCSV(s *Schema, g *guard, text *textReader, separator string) error {
-	t, err := newRows(r.buffer, csvOptions{separator: separator, reading: s.Reading})
+	t, err := newRows(r.buffer, csvOptions{separator: separator, rules: s.Rules()})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"tributary/internal/reading"
 )
 
 // shop is row i of a data frame of numbers, and towns of a data frame of words.
@@ -194,7 +196,7 @@ func TestDates(t *testing.T) {
 
 func schemaOf(t *testing.T, text string, s Source) *Schema {
 	t.Helper()
-	s.Name, s.Path = "csv", write(t, t.TempDir(), "data", []byte(text))
+	s.Name, s.Path, s.ByRange = "csv", write(t, t.TempDir(), "data", []byte(text)), true
 	set, err := s.Load(1)
 	if err != nil {
 		t.Fatal(err)
@@ -254,7 +256,7 @@ func TestBooleans(t *testing.T) {
 		}
 	}
 	// A model of an earlier release has a feature for each spelling.
-	if got, _ := examples(t, schemaOf(t, mixed, Source{Reading: 1}), "member,n\nTRUE,0\ntrue,0\n"); !slices.Equal(got, []float32{0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0}) {
+	if got, _ := examples(t, schemaOf(t, mixed, Source{Rules: reading.Stored(1)}), "member,n\nTRUE,0\ntrue,0\n"); !slices.Equal(got, []float32{0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0}) {
 		t.Errorf("an earlier model sees %v", got)
 	}
 }
@@ -361,7 +363,7 @@ func TestEarlierReading(t *testing.T) {
 		{"booleans", booleans(strings.ToUpper, strings.Clone, strings.ToLower), "8910bdcce020f190"},
 		{"lists", `[{"a": 1, "c": "x"}, {"a": 2, "c": "y"}] [{"a": 3, "c": "y"}]`, "4f10cba7f354eada"},
 	} {
-		if old := mustDescribe(t, c.name, c.text, Source{Reading: 1}); !strings.HasPrefix(old.Digest, c.digest) {
+		if old := mustDescribe(t, c.name, c.text, Source{Rules: reading.Stored(1)}); !strings.HasPrefix(old.Digest, c.digest) {
 			t.Errorf("%s: digest %s, want %s", c.name, old.Digest, c.digest)
 		}
 		if now, _ := described(t, c.text, Source{}); strings.HasPrefix(now.Digest, c.digest) {

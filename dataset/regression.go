@@ -109,7 +109,7 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 	classes, err = v.classes(read)
 	amounts := v.numbersOrWords(v.label, true)
 	tooMany := errors.Is(err, errContinuous) || errors.Is(err, errManyWords)
-	continuous := tooMany && amounts.kind == number && v.reading >= StandardReading
+	continuous := tooMany && amounts.kind == number && !v.rules.RegressionIfNamed
 	detected := s.SchemaFile == "" && (continuous || s.needsClasses() == "" && v.hasWholeAmounts(&amounts))
 	if !s.Regression && !detected || amounts.kind == missing {
 		return classes, err
@@ -136,7 +136,7 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 func (v *survey) labelDoubt(schema *Schema) string {
 	c, title := &v.columns[v.label], v.title(v.label)
 	switch {
-	case v.reading < StandardReading:
+	case v.rules.RegressionIfNamed:
 	case schema.Regression && c.isIndex():
 		return title + " counts the rows, so it is probably an identifier: name the column to predict with data.label"
 	case !schema.Regression && c.manyLevels() && c.text == notText && c.strangers() == 0:

@@ -26,7 +26,7 @@ func TestKindOfLabel(t *testing.T) {
 		{"id-%d-x", 5, true, `y has "id-0-x" in line 2, and a regression predicts numbers`},
 	} {
 		text := orders(func(i int) string { return fmt.Sprintf(c.format, i%c.values) })
-		sum, err := described(t, text, Source{Reading: StandardReading, Missing: MissingMean, Regression: c.asked})
+		sum, err := described(t, text, Source{Missing: MissingMean, Regression: c.asked})
 		if got := fmt.Sprint(sum.Line(), sum.LabelDoubt, err); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
 		}
@@ -35,7 +35,7 @@ func TestKindOfLabel(t *testing.T) {
 
 func TestContinuousLabelKeepsItsDigits(t *testing.T) {
 	label := func(i int) float64 { return 1e9 + float64(i*37%100)/4 }
-	set := loadText(t, orders(func(i int) string { return fmt.Sprint(label(i)) })+"1,3,20,1700000000,web,NA\n", Source{Reading: StandardReading})
+	set := loadText(t, orders(func(i int) string { return fmt.Sprint(label(i)) })+"1,3,20,1700000000,web,NA\n", Source{})
 	var square float64
 	var deciles [10]int
 	for i, row := range set.Split.Train {

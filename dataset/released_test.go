@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"tributary/internal/reading"
 )
 
 // releasedTable is a data frame that earlier releases read rightly.
@@ -174,6 +176,7 @@ func TestReleased(t *testing.T) {
 	dir := t.TempDir()
 	for _, r := range releasedTables() {
 		s := r.source
+		s.Rules = reading.Stored(7)
 		if s.Name == "" {
 			s.Name = "csv"
 		}

@@ -1,9 +1,12 @@
 package dataset
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
+
+	"tributary/internal/reading"
 )
 
 // Schema describes how a row is converted to an example: which cells are used, how categories are encoded and how
@@ -53,6 +56,9 @@ type Column struct {
 	// Written says how the numbers were written. It is no part of the data's digest.
 	Written *Notation `json:"written,omitempty"`
 }
+
+// Rules returns the rules by which the rows of s are read. Versions 1 to 3 differ in nothing that a schema leaves open.
+func (s *Schema) Rules() reading.Rules { return reading.Stored(cmp.Or(s.Reading, 3)) }
 
 // width is the number of features of a column.
 func (c *Column) width() int { return max(1, len(c.Levels), c.Features) }

@@ -13,7 +13,7 @@ func (s *Schema) withNotationOf(file *Source) (_ *Schema, notes []string) {
 	if info, err := os.Stat(file.Path); s.Format != "csv" || err != nil || !info.Mode().IsRegular() && !info.IsDir() {
 		return s, nil // A pipe can be read only once.
 	}
-	source := &Source{Name: file.Name, Path: file.Path, Separator: file.Separator, Sheet: file.Sheet, Reading: max(s.Reading, 2)}
+	source := &Source{Name: file.Name, Path: file.Path, Separator: file.Separator, Sheet: file.Sheet, Rules: s.Rules()}
 	data, err := source.openPath()
 	if err != nil {
 		return s, nil

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"tributary/internal/reading"
 )
 
 func TestDeclaredWords(t *testing.T) {
@@ -75,15 +77,15 @@ func TestSiteFileIsReadTolerantly(t *testing.T) {
 }
 
 func TestSchemaFileNeedsBounds(t *testing.T) {
-	written := func(reading int) string {
-		schema, _, err := Source{Name: "csv", Path: siteFile(t, wardSample), Reading: reading}.Schema()
+	written := func(rules reading.Rules) string {
+		schema, _, err := Source{Name: "csv", Path: siteFile(t, wardSample), ByRange: true, Rules: rules}.Schema()
 		if err != nil {
 			t.Fatal(err)
 		}
 		b, _ := json.Marshal(schema)
 		return string(b)
 	}
-	now, earlier := written(0), written(2)
+	now, earlier := written(reading.Rules{}), written(reading.Stored(2))
 	for text, accepted := range map[string]bool{
 		now: true, earlier: true, utf16(t, now): true, "\ufeff" + now: true,
 		strings.Replace(now, `"min":0,`, "", 1):                                                         false,

@@ -2,21 +2,13 @@ package dataset
 
 import "math"
 
-// These versions of the reading rules differ in how they scale the numeric columns of a data frame.
-const (
-	// RangeReading maps a column's minimum and maximum to 0 and 1. A [Source] that names no version uses it.
-	RangeReading = workbookReading
-	// StandardReading standardises the columns, and reads a label that looks continuous as a number.
-	StandardReading = 6
-)
-
 // fit takes the scaling of the features and of a continuous label from the examples d, which are not scaled yet.
 func (s *Source) fit(schema *Schema, d *Examples) {
 	schema.fit(d.X)
 	if schema.Regression {
 		schema.fitLabel(d.Y)
 	}
-	if s.Name == "csv" && s.reading() >= StandardReading && !s.ByRange && !s.Unlabelled {
+	if s.Name == "csv" && !s.ByRange && !s.Unlabelled {
 		schema.standardize(d.X)
 	}
 }

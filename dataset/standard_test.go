@@ -42,8 +42,8 @@ func schemaText(t *testing.T, s *Schema) string {
 }
 
 func TestNumbersAreStandardized(t *testing.T) {
-	set := loadText(t, orders(threeClasses), Source{Reading: StandardReading})
-	ranged := loadText(t, orders(threeClasses), Source{Reading: RangeReading})
+	set := loadText(t, orders(threeClasses), Source{})
+	ranged := loadText(t, orders(threeClasses), Source{ByRange: true})
 	d, known := set.Train, 0.0
 	for _, row := range set.Split.Train {
 		known += float64(min(1, row%9)) / float64(d.N)
@@ -64,29 +64,21 @@ func TestNumbersAreStandardized(t *testing.T) {
 			t.Fatalf("value %d is %v, or %v by range, want %v", i, d.X[i], x, want)
 		}
 	}
-	for _, s := range []Source{{}, {Reading: StandardReading, ByRange: true}} {
+	for _, s := range []Source{{ByRange: true}} {
 		if got := loadText(t, orders(threeClasses), s); !slices.Equal(got.Train.X, ranged.Train.X) || got.Digest != set.Digest {
 			t.Errorf("%+v does not scale the same data by their range", s)
 		}
 	}
 }
 
-// A stored schema gives the examples of training, and releases up to 0.8.0 accept it only if they read it rightly.
+// A stored schema gives the examples of training.
 func TestStoredSchemas(t *testing.T) {
-	for _, s := range []Source{{}, {Reading: StandardReading}, {Regression: true}, {Regression: true, Reading: RangeReading}} {
+	for _, s := range []Source{{}, {ByRange: true}, {Regression: true}, {Regression: true, ByRange: true}} {
 		set := loadText(t, orders(threeClasses), s)
 		text := schemaText(t, set.Schema)
 		again := loadText(t, orders(threeClasses), Source{SchemaFile: siteFile(t, text)})
 		if !slices.Equal(again.Test.X, set.Test.X) || !slices.Equal(again.Test.Y, set.Test.Y) {
 			t.Errorf("%s gives other examples", text)
-		}
-		var released struct{ Format string }
-		if err := json.Unmarshal([]byte(text), &released); err != nil {
-			t.Fatal(err)
-		}
-		accepted := slices.Contains([]string{"csv", "libsvm", "images", "text"}, released.Format)
-		if accepted == strings.Contains(text, `"scale"`) {
-			t.Errorf("release 0.8.0 accepts %s: %v", text, accepted)
 		}
 	}
 }
@@ -97,7 +89,7 @@ func TestEditedScalesAreChecked(t *testing.T) {
 		{`"center"`, `"centre"`, `"amount" lacks "center" or "scale"`},
 		{`"scale":`, `"scale":-`, `needs a "scale" above 0`},
 		{`"max":3,`, `"max":4,`, `"fee" needs a "scale" above 0`},
-		{`"reading":6`, `"reading":7`, "upgrade"},
+		{`"reading":8`, `"reading":9`, "upgrade"},
 	} {
 		_, err := (&Source{SchemaFile: siteFile(t, strings.ReplaceAll(text, c[0], c[1]))}).givenSchema()
 		if !strings.Contains(fmt.Sprint(err), c[2]) {
@@ -109,18 +101,18 @@ func TestEditedScalesAreChecked(t *testing.T) {
 func TestTitleAndUnitsWithUnnamedIndex(t *testing.T) {
 	const names = `"","weight","height","kind"` + "\n"
 	rows := table(90, "", func(i int) string { return fmt.Sprintf(`"%d",%d.5,%d,"%c"`, i+1, 40+i*7%83, 120+i*11%79, 'a'+i%2) })
-	want := loadText(t, names+rows, Source{Reading: StandardReading})
+	want := loadText(t, names+rows, Source{})
 	wantX, _ := examples(t, want.Schema, names+rows)
 	for _, head := range []string{
 		"Patients\n" + names, "Patients,,,\nWard,3,,\n,,,\n" + names, names + ",kg,cm,\n", names + "0,kg,cm,\n",
 		names + "-,kg,cm,-\n", "Patients,,,\n" + names + "unit,[kg],[cm],\n",
 	} {
-		got := loadText(t, head+rows, Source{Reading: StandardReading})
+		got := loadText(t, head+rows, Source{})
 		if x, _ := examples(t, want.Schema, head+rows); got.Digest != want.Digest || !slices.Equal(x, wantX) {
 			t.Errorf("%q is read as %s", head, got.Summary.Line())
 		}
 	}
-	if got := loadText(t, ",body,body,result\nid,m,h,kind\n"+rows, Source{Reading: StandardReading}); got.Summary.Label != "kind" {
+	if got := loadText(t, ",body,body,result\nid,m,h,kind\n"+rows, Source{}); got.Summary.Label != "kind" {
 		t.Errorf("below the names of groups: %s", got.Summary.Line())
 	}
 }

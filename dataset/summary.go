@@ -25,8 +25,6 @@ type Summary struct {
 	Open []string `json:"open,omitempty"`
 	// Numbered are the keys of [Source.Columns] whose cells are words, which get numbers from 0.
 	Numbered []string `json:"-"`
-	// Reading is the version of the rules by which the file was read.
-	Reading int `json:"-"`
 	// SchemaNotes report the cells that were replaced because they do not fit [Source.SchemaFile].
 	SchemaNotes []string `json:"-"`
 	// Regression is nil unless the label is continuous.

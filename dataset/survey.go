@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"tributary/internal/reading"
 )
 
 const (
@@ -37,7 +39,7 @@ type survey struct {
 
 	firstNumbers []float64 // The stored numbers of the first line, as in [rowReader].
 
-	reading    int  // The version of the rules.
+	rules      reading.Rules
 	unlabelled bool // The label is not from the file.
 	partial    bool // As in [Source].
 	part       int  // The index of the folder's part that is being read.
@@ -91,7 +93,7 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 		return nil, err
 	}
 	defer r.close()
-	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}, reading: s.reading(), unlabelled: s.Unlabelled, partial: s.partial}
+	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}, rules: s.Rules, unlabelled: s.Unlabelled, partial: s.partial}
 	switch s.Decimal {
 	case DecimalComma:
 		v.plain.Comma = true
@@ -130,11 +132,11 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 			v.columns[i].text = declaredText
 		}
 	}
-	for (s.Label == "" || s.Label == "last") && v.reading >= 2 && v.label > 0 && (isStoredIndex(v.first[v.label]) || v.columns[v.label].storedIndex) {
+	for (s.Label == "" || s.Label == "last") && !v.rules.IndexIsFeature && v.label > 0 && (isStoredIndex(v.first[v.label]) || v.columns[v.label].storedIndex) {
 		v.label--
 	}
 	v.columns[v.label].max = maxClasses
-	if r.header = v.headerFilter(r); v.reading >= 2 {
+	if r.header = v.headerFilter(r); !v.rules.IndexIsFeature {
 		v.watchIndexes()
 	}
 	for {
@@ -160,7 +162,7 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 	}
 	v.blank, v.notes = r.blank, r.notes()
 	if v.header = r.named || header || words == nil && v.isHeader(labelName); !v.header {
-		if class := v.first[v.label]; v.reading >= 2 && v.repeats == 0 && v.startsWithNewClass() {
+		if class := v.first[v.label]; !v.rules.PlainHeaders && v.repeats == 0 && v.startsWithNewClass() {
 			v.notes = append(v.notes, fmt.Sprintf("line %d is read as the only example of the class %q: if it is a header, name the label with data.label", v.firstLine, class))
 		}
 		for again := range 1 + v.repeats {
@@ -180,9 +182,9 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 	return v, nil
 }
 
-// headerFilter returns the filter for repetitions of the first line, or nil if the format or the version of the rules has none.
+// headerFilter returns the filter for repetitions of the first line, or nil if the format or the rules have none.
 func (v *survey) headerFilter(r *rowReader) *headerFilter {
-	if r.named || v.reading < 2 {
+	if r.named || v.rules.PlainHeaders {
 		return nil
 	}
 	return newHeaderFilter(v.first[:r.width])
@@ -190,7 +192,7 @@ func (v *survey) headerFilter(r *rowReader) *headerFilter {
 
 // key is the form of a word under which all its spellings are one level.
 func (v *survey) key(word string) string {
-	if v.reading >= 2 {
+	if !v.rules.BooleansApart {
 		if truth, ok := boolean(word); ok {
 			return truth
 		}

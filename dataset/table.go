@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"tributary/internal/reading"
 )
 
 // rowReader reads the rows of a data frame: lines of cells with a separator between
@@ -107,7 +109,7 @@ type csvOptions struct {
 	separator string // as in [Source]
 	last      bool   // The last column is one that has a name or a cell.
 	keepsCR   bool   // Only LF ends a line.
-	reading   int    // The version of the rules.
+	rules     reading.Rules
 }
 
 // newRows tells the form of a text from what br has read of it, and reads on from its beginning.
@@ -132,7 +134,7 @@ func newRows(br *bufio.Reader, o csvOptions) (t *rowReader, err error) {
 	if t.separator = cmp.Or(t.separator, hint); t.separator == 0 {
 		t.separator = findSeparator(head)
 	}
-	t.top = findTop(head, t.separator, o.reading)
+	t.top = findTop(head, t.separator, o.rules)
 	if o.last {
 		t.width = t.top.width
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"tributary/internal/reading"
 )
 
 // fromText opens a text in memory.
@@ -135,7 +137,7 @@ func TestBrokenText(t *testing.T) {
 		{Source{Name: "csv", Ignore: []string{"x"}}, "x,y\n1,2\n1,3\n", "no columns are left to learn from"},
 		{Source{Name: "csv"}, names, "more than 64 different words in name, town: leave out what does not help with data.ignore, as in --set 'data.ignore=[name, town]'"},
 		{Source{Name: "csv"}, slips, `age has numbers, but for 1 cells, the first in line 102: "old"`},
-		{Source{Name: "csv"}, price, "price looks continuous, with 50 different numbers in 50 rows: set data.regression=true"},
+		{Source{Name: "csv", Rules: reading.Stored(5)}, price, "price looks continuous, with 50 different numbers in 50 rows: set data.regression=true"},
 		{Source{Name: "csv"}, people, "who has 50 different words in 50 rows, too many to be classes"},
 		{Source{Name: "csv"}, "PK\x03\x04....", "save it as CSV"},
 		{Source{Name: "csv"}, "a\x00,\x00b\x00", "UTF-16 without a byte order mark"},
@@ -180,7 +182,7 @@ func TestFit(t *testing.T) {
 		return string(rune('a'+i%2)) + "," + []string{"-30", "10"}[i/2%2] + ",7," + []string{"5", "6", "", "17"}[i%4]
 	})
 	path := write(t, t.TempDir(), "data.csv.gz", compressed(t, []byte(text)))
-	set, err := Source{Name: "csv", Path: path, Label: "first", Missing: "mean"}.Load(3)
+	set, err := Source{Name: "csv", Path: path, Label: "first", Missing: "mean", ByRange: true}.Load(3)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"tributary/internal/reading"
 )
 
 // maxTop is how many lines there may be above a data frame.
@@ -33,7 +35,7 @@ func (t *top) skips() bool {
 
 // findTop looks at the first rows of a text. What is certain to be the first row of
 // a data frame, or its names, stays.
-func findTop(head []byte, separator rune, reading int) (t top) {
+func findTop(head []byte, separator rune, rules reading.Rules) (t top) {
 	all := headRows(head, separator, maxTop+10)
 	var rows []headRow
 	for i, cells := range all {
@@ -48,7 +50,7 @@ func findTop(head []byte, separator rune, reading int) (t top) {
 		return t
 	}
 	plain := &numerals{comma: separator != ','}
-	if reading >= StandardReading {
+	if !rules.MissesUnnamedIndex {
 		markUnnamedIndex(rows, plain)
 	}
 	for len(rows) > 2 && !rows[0].indexed && rows[0].isAbove(rows[1:], plain) {

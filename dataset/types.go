@@ -6,9 +6,6 @@ import (
 	"strconv"
 )
 
-// typedReading is the version of the reading rules from which the types and metadata of a Parquet file count.
-const typedReading = 4
-
 // ColumnType holds what a file declares about one of its columns. A [ColumnReader] may have the method
 // Types() []ColumnType, with an element for each of its names.
 type ColumnType struct {

@@ -16,18 +16,6 @@ const (
 	relevanceColumn = "relevance"
 )
 
-// wholeListsReading is the version of the reading rules from which the lists and auctions of a data frame are not divided
-// between the training and test parts.
-const wholeListsReading = 3
-
-// NewestReading returns the version of the reading rules that the commands give a new job with this source.
-func (s Source) NewestReading() int {
-	if s.Name == "csv" {
-		return AmountsReading
-	}
-	return NewestReading
-}
-
 // listsIn returns the side column of a data frame that groups its rows into lists or auctions, or "" if there is none.
 func (s *Source) listsIn() string {
 	for _, name := range []string{listColumn, "auction"} {
@@ -43,7 +31,7 @@ func (s *Source) wholeBy() string {
 	switch {
 	case s.Lists && s.Name == "libsvm":
 		return listColumn
-	case s.reading() >= wholeListsReading:
+	case !s.Rules.SplitsLists:
 		return s.listsIn()
 	}
 	return ""

@@ -10,11 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-)
 
-// workbookReading is the version of the reading rules from which a workbook's numbers are told from its text, and a
-// percent cell is read as it is shown.
-const workbookReading = 5
+	"tributary/internal/reading"
+)
 
 // Workbook is an open Excel workbook. It may also have the method
 // WriteTypedCSV(w io.Writer, sheet string) (numbers [][]bool, err error), which new jobs prefer. That method writes
@@ -67,7 +65,7 @@ type sheetChoice struct {
 }
 
 // convert reads a workbook and returns the chosen sheet as a data frame of text.
-func (c sheetChoice) convert(r io.Reader, reading int) (*dataFile, error) {
+func (c sheetChoice) convert(r io.Reader, rules reading.Rules) (*dataFile, error) {
 	file, err := readAll(r)
 	if err != nil {
 		return nil, err
@@ -94,7 +92,7 @@ func (c sheetChoice) convert(r io.Reader, reading int) (*dataFile, error) {
 	}
 	var text bytes.Buffer
 	var numbers [][]bool
-	if typed, ok := book.(typedWorkbook); ok && reading >= workbookReading {
+	if typed, ok := book.(typedWorkbook); ok && !rules.UntypedSheets {
 		numbers, err = typed.WriteTypedCSV(&text, c.name)
 	} else {
 		err = book.WriteCSV(&text, c.name)

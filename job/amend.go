@@ -26,7 +26,7 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 	refuse := func(path, why string) {
 		ps = append(ps, Problem{Path: path, Text: "cannot change in a run: " + why + "; begin a new one for that"})
 	}
-	to = to.KeepingRanks(s)
+	to = to.KeepingRanks(s).keepingReading(s)
 	was, now := s.withDefaults(), to.withDefaults()
 	if s.RankCount() == to.RankCount() {
 		was.Ranks = now.Ranks
@@ -48,9 +48,6 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 			why += " (except " + strings.Join(parts, ", ") + ")"
 		}
 		refuse(name, why)
-	}
-	if s.Data.Reading != 0 && to.Data.Reading != 0 && recordedReading(s.Data.Reading) != recordedReading(to.Data.Reading) {
-		refuse("data.reading", "its model fits the table as it was read")
 	}
 	if x, y := s.Encoding, to.Encoding; x != y && (x.Feedback() || y.Feedback() || x.Push == Seeds || y.Push == Seeds || s.HasFragments()) {
 		refuse("encoding", "topk, sign, seeds and diloco keep state that depends on it")
@@ -108,7 +105,7 @@ func (r *Record) Amend(s *Spec) (*Record, error) {
 		return nil, Problems{{Path: "data.path", Text: "cannot change in this run, which has no digest of its data: copy the data back to " + r.Spec.Data.Path}}
 	}
 	a := *r
-	a.Spec = s.KeepingRanks(r.Spec)
+	a.Spec = s.KeepingRanks(r.Spec).keepingReading(r.Spec)
 	a.Amendment.Count++
 	if a.Began == nil {
 		a.Began = r.Spec

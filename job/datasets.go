@@ -25,7 +25,7 @@ var dataSets = []dataTraits{
 	{Name: "digits"},
 	{Name: "mnist", Fields: []string{"path"}},
 	{Name: "fashion-mnist", Fields: []string{"path"}},
-	{Name: "csv", NeedsPath: true, Table: true, Fields: []string{"label", "regression", "separator", "decimal", "missing", "ignore", "words", "sheet", "client", "columns", "target", "schema"}},
+	{Name: "csv", NeedsPath: true, Table: true, Fields: []string{"label", "regression", "separator", "decimal", "missing", "ignore", "words", "sheet", "client", "columns", "target", "schema", "scaling"}},
 	{Name: "libsvm", NeedsPath: true, Fields: []string{"zero_based", "target", "schema"}},
 	{Name: "shakespeare", NeedsPath: true, Overlapping: true},
 	{Name: "synthetic", Fields: []string{"alpha", "beta"}},
@@ -46,7 +46,7 @@ func (d *Data) IsTable() bool { return d.traits().Table }
 // traits returns the description of the data set that d names, or the zero value if there is no such data set.
 func (d *Data) traits() dataTraits {
 	if d.Name == LocalData {
-		return dataTraits{Name: LocalData, Fields: []string{"schema", "missing", "regression"}}
+		return dataTraits{Name: LocalData, Fields: []string{"schema", "missing", "regression", "scaling"}}
 	}
 	if i := slices.IndexFunc(dataSets, func(t dataTraits) bool { return t.Name == d.Name }); i >= 0 {
 		return dataSets[i]

@@ -15,9 +15,5 @@ func (r *Record) migrate() {
 			r.Defaults = FirstDefaults
 		}
 	}
-	if r.Spec.Data.Name == "csv" { // Every process reads the table by the rules that the job began with.
-		if r.Spec.Data.Reading = 1; r.Data != nil {
-			r.Spec.Data.Reading = max(1, r.Data.Reading)
-		}
-	}
+	r.restoreReading()
 }

@@ -63,7 +63,7 @@ func (t *Task) loadContinualState(c *lossAdapter) error {
 		return fmt.Errorf("objective.past: %w; want the model of a job with objective %s and the same layers", err, c.loss.Name)
 	}
 	if scaleDifferently(schemaOfModel(t.Spec.Loss.Past), t.Schema) { // A diagonal curvature has no equivalent in the other scaling.
-		return fmt.Errorf("objective.past: %s scales numbers differently from this job, and the state of %s cannot be converted: train both tasks with data.reading=5",
+		return fmt.Errorf("objective.past: %s scales numbers differently from this job, and the state of %s cannot be converted: train both tasks with data.scaling=range",
 			t.Spec.Loss.Past, c.loss.Name)
 	}
 	c.continual.digest = checkpoint.Digest(x)

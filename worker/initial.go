@@ -77,7 +77,7 @@ func initialScaling(s *job.Spec) (*dataset.Schema, error) {
 		return nil, err
 	}
 	if trained := schemaOfModel(initFile(s)); trained != nil && trained.Standardized {
-		return trained.ForReading(dataset.RangeReading), nil
+		return trained.ByRange(), nil
 	}
 	t, err := submittedTask(s)
 	if err != nil {

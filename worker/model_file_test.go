@@ -38,9 +38,9 @@ func TestModelsOfTheOtherScalingAreConverted(t *testing.T) {
 		trained string
 		sets    []string
 	}{
-		{"data.reading=6", []string{"data.reading=5"}},
-		{"data.reading=5", []string{"data.reading=6"}},
-		{"data.reading=6", []string{"federated={}", "privacy={epsilon: 3, clip: 1}"}},
+		{"data.scaling=standard", []string{"data.scaling=range"}},
+		{"data.scaling=range", []string{"data.scaling=standard"}},
+		{"data.scaling=standard", []string{"federated={}", "privacy={epsilon: 3, clip: 1}"}},
 	} {
 		t.Run(fmt.Sprint(c.sets), func(t *testing.T) {
 			file, first := described(t, with(mlp, c.trained)), loadedTask(t, with(mlp, c.trained))
@@ -79,22 +79,22 @@ func TestModelsOfTheOtherScalingAreConverted(t *testing.T) {
 
 func TestSparseModelIsConverted(t *testing.T) {
 	with := amountsJob(t)
-	first := loadedTask(t, with("model.kind=sparse", "data.schema="+sampleSchema(t, with(), 6)))
+	first := loadedTask(t, with("model.kind=sparse", "data.schema="+sampleSchema(t, with(), false)))
 	file := described(t, first.Spec)
 	saved := must(OpenModel(file))
-	next := loadedTask(t, with("model.kind=sparse", "data.schema="+sampleSchema(t, with(), 5), "model.init="+file))
+	next := loadedTask(t, with("model.kind=sparse", "data.schema="+sampleSchema(t, with(), true), "model.init="+file))
 	initial := must(InitialParams(next.Spec, must(layout.New(saved.model.Tensors(), 0))))
 	wantScores(t, "model.init", testScores(next, saved.model, initial, 2), testScores(first, saved.model, saved.params, 2))
 }
 
 func TestPastEncoderIsConverted(t *testing.T) {
 	with := amountsJob(t)
-	file := described(t, with("objective=sy_con", "data.reading=6"))
-	features := func(reading string) []float32 {
-		task := loadedTask(t, with("objective=sy_con", "objective.past="+file, reading))
+	file := described(t, with("objective=sy_con", "data.scaling=standard"))
+	features := func(scaling string) []float32 {
+		task := loadedTask(t, with("objective=sy_con", "objective.past="+file, scaling))
 		_, loss, err := task.newModel(nil)
 		v := must(loss, err).viewers
 		return testScores(task, v.encoder, v.previous, loss.Outputs())
 	}
-	wantScores(t, "objective.past", features("data.reading=5"), features("data.reading=6"))
+	wantScores(t, "objective.past", features("data.scaling=range"), features("data.scaling=standard"))
 }

@@ -25,11 +25,14 @@ func withLabelOf(s *job.Spec, set *dataset.Set) (*job.Spec, error) {
 	return &regression, regression.Validate()
 }
 
-// needsClasses reports whether a job would be refused as a regression, or names a schema or a model that is not known
-// to predict a number. Whole amounts stay classes in such a job.
-func needsClasses(s *job.Spec) bool {
-	if s.Data.Regression {
+// KeepsClasses reports whether a label of whole amounts stays classes in a job. That is so if the job would be refused as
+// a regression, or names a schema or a model that is not known to predict a number.
+func KeepsClasses(s *job.Spec) bool {
+	if s.Data.Regression || !s.Data.IsTable() {
 		return false
+	}
+	if s.Data.Reading.AmountsAreClasses {
+		return true
 	}
 	if s.Data.Schema != "" {
 		if schema, err := namedSchema(s); err != nil || !schema.Regression {

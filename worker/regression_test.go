@@ -38,7 +38,7 @@ func TestOptimizersLearnAnAwkwardRegression(t *testing.T) {
 	for _, method := range []string{"strategy: FedAdam\nfederated: {}", "strategy: FedYogi\nfederated: {}", "decentralized: {rule: dsgd}",
 		"optimizer: {rule: adamw}", "federated: {partition: {kind: dirichlet_inner}}"} {
 		for _, model := range []string{"{kind: softmax}", "{kind: mlp, hidden: [8]}"} {
-			task := must(worker.NewTask(must(jobfile.Parse(fmt.Appendf(nil, "data: {path: %q, reading: 6}\nmodel: %s\n%s", path, model, method)))))
+			task := must(worker.NewTask(must(jobfile.Parse(fmt.Appendf(nil, "data: {path: %q}\nmodel: %s\n%s", path, model, method)))))
 			var last []measure.Value
 			var err error
 			if task.Spec.Kind().HasRounds() {

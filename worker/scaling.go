@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -10,70 +9,78 @@ import (
 	"tributary/objective"
 )
 
-// NewJobReading returns the data.reading that the commands give a new job on a table that names none. It is the newest,
-// unless the job needs classes, names a schema or a model whose numbers are not standardised, or saves a
-// continual-learning state.
-func NewJobReading(s *job.Spec) int {
-	if reading := newJobScaling(s); reading < dataset.StandardReading || needsClasses(s) {
-		return reading
+// ScalingOf returns the job's data.scaling or, if it names none, the one that it gets. It is empty for data that have
+// no choice. It reads no rows.
+//
+// A job takes the scaling of its schema and of the models that it names. If they differ, the range wins, because only a
+// standardised file describes both kinds.
+func ScalingOf(s *job.Spec) string {
+	if s.Data.Scaling != "" || !s.HasScaling() {
+		return s.Data.Scaling
 	}
-	return dataset.AmountsReading
+	models := modelFiles(s)
+	known := slices.DeleteFunc(schemasOf(models), func(schema *dataset.Schema) bool { return schema == nil })
+	standard := !slices.ContainsFunc(known, func(schema *dataset.Schema) bool { return !schema.Standardized })
+	switch loss, _ := objective.Lookup(s.Loss.Rule); {
+	case s.Data.Schema != "":
+		schema, err := namedSchema(s) // Loading the data reports the error.
+		standard = standard && err == nil && schema.Standardized
+	case needsRange(s):
+		standard = false
+	case len(models) > 0:
+		standard = standard && len(known) > 0
+	default:
+		// A continual-learning state cannot be converted, and the next task may have to scale by range. Counterparts are
+		// alike to a share of each range.
+		standard = loss.Past == nil && s.Data.Columns[dataset.Counterpart] == ""
+	}
+	if standard {
+		return job.StandardScaling
+	}
+	return job.RangeScaling
 }
 
-// newJobScaling returns the reading that has the scaling of a new job.
-func newJobScaling(s *job.Spec) int {
-	if loss, _ := objective.Lookup(s.Loss.Rule); loss.Past != nil {
-		// The state that this objective saves cannot be converted, and the next task may have to scale by range.
-		return cmp.Or(inheritedReading(s), dataset.RangeReading)
+func schemasOf(models []modelFile) (schemas []*dataset.Schema) {
+	for _, f := range models {
+		schemas = append(schemas, schemaOfModel(f.path))
 	}
-	return cmp.Or(inheritedReading(s), dataset.StandardReading)
+	return schemas
 }
 
-// ReadingOf returns the version of the rules by which [Load] reads the job's table. A classification that names no
-// version, schema or model keeps the scaling by range, so that Go programs keep their results.
-func ReadingOf(s *job.Spec) int {
-	switch {
-	case s.Data.Reading == dataset.AmountsReading && needsClasses(s):
-		return dataset.StandardReading
-	case s.Data.Reading != 0:
-		return s.Data.Reading
-	case s.Data.Regression:
-		return newJobScaling(s)
-	}
-	return cmp.Or(inheritedReading(s), dataset.RangeReading)
+// needsRange reports whether the job cannot standardise its own rows. A sparse model needs its zeros, and a private job
+// must not publish the means of its rows.
+func needsRange(s *job.Spec) bool {
+	return s.Data.Schema == "" && (s.Model.Kind == "sparse" && len(modelFiles(s)) == 0 || s.IsPrivate())
 }
 
-// inheritedReading returns the reading that scales numbers like the schema and the models that the job names, or 0 if
-// the job names none. If they differ, the scaling by range wins, because only a standardised file describes both kinds.
-func inheritedReading(s *job.Spec) int {
-	if s.Data.Schema == "" && len(modelFiles(s)) == 0 {
-		return 0
+// scalesByRange reports whether the job asks for the scaling by range. Otherwise it standardises, unless its schema does not.
+func scalesByRange(s *job.Spec) bool { return ScalingOf(s) == job.RangeScaling || needsRange(s) }
+
+// withScaling returns s, or a copy that names its scaling. Workers then need not have the files from which it follows.
+func withScaling(s *job.Spec) *job.Spec {
+	scaling := ScalingOf(s)
+	if scaling == s.Data.Scaling {
+		return s
 	}
-	if s.Data.Schema == "" {
-		return cmp.Or(readingOfModels(s), dataset.RangeReading) // Files that do not tell count as an earlier release's.
-	}
-	if schema, err := namedSchema(s); err != nil || !schema.Standardized { // Loading the data reports the error.
-		return dataset.RangeReading
-	}
-	return cmp.Or(readingOfModels(s), dataset.StandardReading)
+	named := *s
+	named.Data.Scaling = scaling
+	return &named
 }
 
-// readingOfModels is like inheritedReading for the models alone. It returns 0 if none has a schema on this machine.
-func readingOfModels(s *job.Spec) (reading int) {
-	for _, f := range modelFiles(s) {
-		switch schema := schemaOfModel(f.path); {
-		case schema == nil:
-		case schema.Standardized:
-			reading = dataset.StandardReading
-		default:
-			return dataset.RangeReading
-		}
+// checkScaling returns an error if a new job names a scaling that it cannot have.
+func (t *Task) checkScaling() error {
+	d := &t.Spec.Data
+	if d.Scaling != job.StandardScaling || t.Schema == nil || t.Schema.Standardized || t.Spec.Model.Kind == job.NoModel || d.Reading.Outdated() {
+		return nil
 	}
-	return reading
+	why := "a sparse model needs its zeros"
+	if d.Schema != "" {
+		why = "the schema " + d.Schema + " has only ranges"
+	} else if t.Spec.IsPrivate() {
+		why = "a private job takes means only from a schema"
+	}
+	return fmt.Errorf("data.scaling is standard, and %s: set data.scaling=range", why)
 }
-
-// schemaReading returns the reading for which the job's data.schema is converted, or 0 if nothing asks for one.
-func schemaReading(s *job.Spec) int { return cmp.Or(s.Data.Reading, readingOfModels(s)) }
 
 // namedSchema returns the schema in the file data.schema.
 func namedSchema(s *job.Spec) (*dataset.Schema, error) {
@@ -86,11 +93,11 @@ func namedSchema(s *job.Spec) (*dataset.Schema, error) {
 
 // standardizes reports whether the job standardises its numbers. It reads no rows.
 func standardizes(s *job.Spec) (bool, error) {
-	if s.Data.Schema == "" {
-		return s.Data.IsTable() && ReadingOf(s) >= dataset.StandardReading && !sourceOf(s).ByRange, nil
-	}
-	if reading := schemaReading(s); reading != 0 && reading < dataset.StandardReading {
+	if !s.HasScaling() || scalesByRange(s) {
 		return false, nil
+	}
+	if s.Data.Schema == "" {
+		return true, nil
 	}
 	schema, err := namedSchema(s)
 	if err != nil {
@@ -98,34 +105,3 @@ func standardizes(s *job.Spec) (bool, error) {
 	}
 	return schema.Standardized, nil
 }
-
-// sourceOf is like [Source], and adds what follows from the job's other sections.
-func sourceOf(s *job.Spec) dataset.Source {
-	source := Source(&s.Data)
-	loss, _ := objective.Lookup(s.Loss.Rule)
-	source.Unlabelled = s.Model.Kind == job.NoModel
-	source.Lists = slices.Contains(loss.Columns, "list")
-	// A sparse model needs its zeros, and a private job must not publish the means of its rows.
-	source.ByRange = s.Model.Kind == "sparse" && len(modelFiles(s)) == 0 || s.IsPrivate()
-	if s.Data.IsTable() {
-		source.Reading = ReadingOf(s)
-	}
-	return source
-}
-
-// openReading is the [job.OpenReading] of a specification that was passed to [NewRecord].
-type openReading struct{ spec *job.Spec }
-
-// Read implements [job.OpenReading].
-func (o openReading) Read(reading int) (*job.DataRecord, error) {
-	s := *o.spec
-	s.Data.Reading = reading
-	t, err := submittedTask(&s)
-	if err != nil {
-		return nil, err
-	}
-	return t.dataRecord()
-}
-
-// Adopt implements [job.OpenReading].
-func (o openReading) Adopt(reading int) { o.spec.Data.Reading = reading }

@@ -38,25 +38,25 @@ func loadedTask(t *testing.T, s *job.Spec) *Task {
 
 func TestJobKeepsTheScalingOfItsFiles(t *testing.T) {
 	with := amountsJob(t)
-	for _, reading := range []int{5, 6} {
-		first := with(fmt.Sprint("data.reading=", reading))
+	for _, scaling := range []string{job.RangeScaling, job.StandardScaling} {
+		first := with("data.scaling=" + scaling)
 		model := described(t, first)
 		schema, _ := json.Marshal(loadedTask(t, first).Schema)
 		for _, set := range []string{"model.init=" + model, "model.adapters.from=" + model, "distill.teacher=" + model,
 			"objective.past=" + model, "data.upsample=" + model, "data.schema=" + fileOfRows(t, "schema.json", string(schema), 0, nil)} {
 			s := with(set)
-			if data, err := Load(s); err != nil || data.Schema.Standardized != (reading == 6) || NewJobReading(s) != reading {
-				t.Errorf("%s of reading %d: got reading %d, %v", set, reading, NewJobReading(s), err)
+			if data, err := Load(s); err != nil || data.Schema.Standardized != (scaling == job.StandardScaling) || ScalingOf(s) != scaling {
+				t.Errorf("%s with the scaling %s: got %s, %v", set, scaling, ScalingOf(s), err)
 			}
 		}
 	}
 }
 
-// sampleSchema writes the schema that tributary data -o gives the job's table with a reading.
-func sampleSchema(t *testing.T, s *job.Spec, reading int) string {
+// sampleSchema writes the schema that tributary data -o gives the job's table.
+func sampleSchema(t *testing.T, s *job.Spec, byRange bool) string {
 	t.Helper()
 	source := Source(&s.Data)
-	source.Reading = reading
+	source.ByRange = byRange
 	schema, _, err := source.Schema()
 	if err != nil {
 		t.Fatal(err)
@@ -66,8 +66,8 @@ func sampleSchema(t *testing.T, s *job.Spec, reading int) string {
 
 func TestNewSchemaServesJobsByRange(t *testing.T) {
 	with := amountsJob(t)
-	old, fresh := "data.schema="+sampleSchema(t, with(), 5), "data.schema="+sampleSchema(t, with(), 6)
-	for _, why := range []string{"data.reading=5", "data.reading=4", "model.init=" + described(t, with())} {
+	old, fresh := "data.schema="+sampleSchema(t, with(), true), "data.schema="+sampleSchema(t, with(), false)
+	for _, why := range []string{"data.scaling=range", "model.init=" + described(t, with("data.scaling=range"))} {
 		for _, sets := range [][]string{{why}, {why, "federated={}", "data.path=", "data.name=local"}} {
 			got, want := must(NewRecord(with(append(sets, fresh)...))).Data, must(NewRecord(with(append(sets, old)...))).Data
 			if got.Digest != want.Digest || got.Reading != want.Reading || string(got.Schema) != string(want.Schema) {
@@ -79,20 +79,30 @@ func TestNewSchemaServesJobsByRange(t *testing.T) {
 
 func TestJobsThatScaleByRange(t *testing.T) {
 	with := amountsJob(t)
-	for _, sets := range [][]string{nil, {"data.reading=6", "model.kind=sparse"}, {"data.reading=6", "federated={}", "privacy={epsilon: 3, clip: 1}"}} {
+	for _, sets := range [][]string{{"data.scaling=range"}, {"model.kind=sparse"}, {"objective=aqc"}, {"federated={}", "privacy={epsilon: 3, clip: 1}"}} {
 		if task := loadedTask(t, with(sets...)); task.Schema.Standardized || task.Schema.Columns[0].Center != 0 {
 			t.Errorf("%v: got %+v", sets, task.Schema)
 		}
 	}
-	old, _ := NewRecord(with())
-	fresh, _ := NewRecord(with("data.reading=6"))
+	old, _ := NewRecord(with("data.scaling=range"))
+	fresh, _ := NewRecord(with())
 	if err := fresh.SameData(old.Data); fresh.Same(old) || !errors.Is(err, job.ErrOtherData) {
 		t.Errorf("jobs with different scalings count as the same: %v", err)
 	}
 }
 
+func TestImpossibleScalingIsRefused(t *testing.T) {
+	with := amountsJob(t)
+	for _, sets := range [][]string{{"model.kind=sparse"}, {"federated={}", "privacy={epsilon: 3, clip: 1}"}, {"data.schema=" + sampleSchema(t, with(), true)}} {
+		if _, err := NewRecord(with(append(sets, "data.scaling=standard")...)); !strings.HasSuffix(fmt.Sprint(err), "set data.scaling=range") {
+			t.Errorf("%v: got %v", sets, err)
+		}
+		must(NewRecord(with(append(sets, "data.scaling=range")...)))
+	}
+}
+
 func TestAttackMovesAShareOfTheRange(t *testing.T) {
-	task := loadedTask(t, amountsJob(t)("data.reading=6", "objective={rule: score, hyper: {eps: 0.05}}"))
+	task := loadedTask(t, amountsJob(t)("data.scaling=standard", "objective={rule: score, hyper: {eps: 0.05}}"))
 	b, err := newBatch(task)
 	if err != nil {
 		t.Fatal(err)
@@ -113,11 +123,11 @@ func TestRegressionRefusesWhatNeedsClasses(t *testing.T) {
 	with := amountsJob(t)
 	for _, set := range []string{"distill.teacher=x", "objective=score", "data.upsample=x", "data.target=x", "data.balance=true",
 		"data.tail=2", "data.only=[1]", "data.label_noise=0.1", "federated.local.surrogate=2"} {
-		_, err := NewTask(with("data.reading=6", "data.label=a", set))
+		_, err := NewTask(with("data.scaling=standard", "data.label=a", set))
 		if field, _, _ := strings.Cut(set, "="); !strings.Contains(strings.ReplaceAll(fmt.Sprint(err), ":", ""), field+" needs classes") {
 			t.Errorf("%s: got %v", set, err)
 		}
 	}
-	_, err := NewTask(with("data.reading=6", "data.label=a", "federated={}", "privacy={epsilon: 3, clip: 1}"))
+	_, err := NewTask(with("data.scaling=standard", "data.label=a", "federated={}", "privacy={epsilon: 3, clip: 1}"))
 	wantProblem(t, err, "data.schema", "only from a public schema")
 }

@@ -18,8 +18,7 @@ import (
 var ErrLocalData = errors.New("data.name is local, so only the job's clients have its data: run it with tributary submit, or simulate it with a data file in place of local")
 
 // schemaTask returns the task of a job with registered clients. It has the model that the schema implies, and no examples.
-// The schema is converted for the given reading, unless that is 0.
-func schemaTask(s *job.Spec, schemaJSON []byte, reading int) (*Task, error) {
+func schemaTask(s *job.Spec, schemaJSON []byte) (*Task, error) {
 	schema, err := dataset.DecodeSchema(schemaJSON)
 	if err == nil && schema.Format != "csv" && schema.Format != "libsvm" {
 		err = fmt.Errorf("it describes %s, and clients read tables or libsvm files", schema.Format)
@@ -27,7 +26,10 @@ func schemaTask(s *job.Spec, schemaJSON []byte, reading int) (*Task, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data.schema: %s: %w: write it with tributary data sample.csv -o schema.json", s.Data.Schema, err)
 	}
-	set, err := schema.ForReading(reading).NoExamples()
+	if scalesByRange(s) {
+		schema = schema.ByRange()
+	}
+	set, err := schema.NoExamples()
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +45,7 @@ func submittedTask(s *job.Spec) (*Task, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data.schema: %w", err)
 	}
-	return schemaTask(s, schema, schemaReading(s))
+	return schemaTask(s, schema)
 }
 
 // fileSite is the [Site] of a built-in model that trains on the rows of one file. It computes the same updates as a
@@ -62,7 +64,7 @@ func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Si
 		if rec.Data == nil {
 			return nil, errors.New("its clients run their own code: start the program that calls tributary.run_client")
 		}
-		task, err := schemaTask(rec.Spec, rec.Data.Schema, 0)
+		task, err := schemaTask(rec.Spec, rec.Data.Schema)
 		if err == nil {
 			err = task.matches(rec, p.Layout)
 		}

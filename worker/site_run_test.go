@@ -68,7 +68,7 @@ func runSites(t *testing.T, spec *job.Spec, initial []float32, sites ...opener) 
 
 func TestRegisteredClientsEqualTheSimulation(t *testing.T) {
 	t.Parallel()
-	for _, data := range []string{"reading: 5", "reading: 6", "regression: true"} {
+	for _, data := range []string{"scaling: range", "scaling: standard", "regression: true"} {
 		t.Run(data, func(t *testing.T) { sitesEqualTheSimulation(t, data) })
 	}
 }

@@ -19,6 +19,12 @@ func (t *Task) Warnings() (all []string) {
 			all = append(all, fmt.Sprintf("objective: %s falls below 0, where %s stops descending: want another optimizer, or a lower bound if it has one (tributary rules %[2]s)", d.Name, o.Rule))
 		}
 	}
+	if data := &t.Spec.Data; data.IsTable() && data.Reading.IndexIsFeature {
+		all = append(all, "the job keeps the rules for tables of release 0.1.0, which take dates for words and a shuffled index for a feature; a new job does not")
+	}
+	if data := &t.Spec.Data; data.Reading.SplitsLists && data.Columns["list"]+data.Columns["auction"] != "" {
+		all = append(all, "the job keeps its split by rows, which divides lists and auctions between training and test; a new job keeps them whole")
+	}
 	if client := t.Spec.Data.Client; client != "" && t.Parts == nil {
 		all = append(all, fmt.Sprintf("data.client (%s): every rank draws from all rows: data.partition.kind=natural gives each its own", client))
 	}

@@ -214,7 +214,7 @@ func Restart(ctx context.Context, a authority.Authority, rec *job.Record) error 
 
 // sameJob returns old if given describes the same job apart from its placement, and an error otherwise.
 func sameJob(old, given *job.Record) (*job.Record, error) {
-	rec, reading := given.ReadLike(old)
+	rec, adopts := given.ReadLike(old)
 	rec = rec.WithFormerDefaults(old)
 	if err := old.SameData(rec.Data); err != nil && reflect.DeepEqual(old.Spec, rec.Spec) {
 		return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
@@ -231,8 +231,8 @@ func sameJob(old, given *job.Record) (*job.Record, error) {
 	if !there.Same(&here) {
 		return nil, fmt.Errorf("submit %q: %w: choose another with --set name=…", rec.Name, ErrExists)
 	}
-	if reading != 0 {
-		given.Data.Open.Adopt(reading)
+	if adopts {
+		given.Data.Open.Adopt(old)
 	}
 	return old, nil
 }

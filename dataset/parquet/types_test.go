@@ -10,6 +10,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
 	"github.com/parquet-go/parquet-go/format"
+
+	"tributary/internal/reading"
 )
 
 func TestTypesAndMetadata(t *testing.T) {
@@ -27,7 +29,7 @@ func TestTypesAndMetadata(t *testing.T) {
 	}
 
 	// Release 0.2.0 printed this digest. Its jobs and models keep their reading.
-	s.Reading = 2
+	s.Rules = reading.Stored(2)
 	old := must(s.Load(1))
 	if !strings.HasPrefix(old.Digest, "ac0a97656bcecc09") {
 		t.Errorf("the earlier reading has the digest %s", old.Digest)
@@ -42,7 +44,7 @@ func TestIndexIsNoFeature(t *testing.T) {
 	if sum := must(s.Describe()); sum.Columns[0].Name != "id" || sum.Columns[0].Kind != "left out" {
 		t.Errorf("pandas: %s", sum.Line())
 	}
-	s.Reading = 2
+	s.Rules = reading.Stored(2)
 	if got, want := must(s.Describe()), must(source("testdata/pair-pandas-index.csv").Describe()); got.Digest != want.Digest {
 		t.Errorf("a stored job lost its feature: %s", got.Line())
 	}

@@ -8,6 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"tributary/internal/reading"
 	"tributary/job"
 )
 
@@ -17,6 +18,7 @@ var outdated = []struct {
 	path string
 	is   func(value string) bool
 }{
+	{"data.reading", below(reading.Current + 1)},
 	{"search.version", below(DefaultSearch.Version)},
 	{"federated.holdout_by", func(value string) bool { return value == job.ByPosition }},
 	{"privacy.large_orders", func(value string) bool { return strings.EqualFold(value, "false") }},

@@ -92,12 +92,10 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 	if err != nil {
 		return nil, err
 	}
-	if flags.ChoseReading { // The rows must be scaled as in the model's training.
-		table := job.Data{Name: spec.Data.Name, Path: spec.Data.Path}
-		spec.Data.Reading = worker.NewJobReading(&job.Spec{Model: job.Model{Init: path}, Data: table})
-	}
 	if f.Job == "" {
 		rundir.AnchorPaths(filepath.Dir(file), spec)
+	} else {
+		worker.ReadLikeModel(spec, path)
 	}
 	if spec.IsSearch() {
 		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errSearchResults)

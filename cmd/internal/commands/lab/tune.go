@@ -47,7 +47,7 @@ func (c *TuneCmd) Run(ctx context.Context) error {
 		return err
 	}
 	if c.Print {
-		return c.PrintLoaded(spec)
+		return jobflags.Print(spec)
 	}
 	up := &up.Cmd{Flags: c.Flags, RunFlags: c.RunFlags}
 	u, err := up.Prepare(spec)

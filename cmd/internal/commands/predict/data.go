@@ -10,6 +10,7 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
+	"tributary/job"
 )
 
 // DataCmd is the command `data`, which shows how a data file would be parsed.
@@ -26,7 +27,7 @@ type DataCmd struct {
 	Sheet      string   `help:"Sheet of a workbook, as data.sheet." placeholder:"NAME"`
 	ZeroBased  string   `help:"Whether the indexes of a libsvm file start at 0, as data.zero_based (default: detected)." enum:",true,false" default:"" placeholder:"BOOL"`
 	Regression bool     `help:"Read the label as a number, even if its values could be classes, as data.regression." env:"-"`
-	Reading    int      `help:"Version of the rules for reading a table, as data.reading; with 5, -o writes a schema that release 0.8.0 reads (default: the newest)." placeholder:"N" env:"-"`
+	Scaling    string   `help:"How -o scales numbers, as data.scaling (default: standard)." enum:",standard,range" default:"" placeholder:"KIND" env:"-"`
 	Out        string   `short:"o" help:"Save the file's schema, or the combined schema, here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
 	JSON       bool     `name:"json" help:"Print JSON."`
@@ -49,8 +50,7 @@ func (c *DataCmd) Run() error {
 		}
 	}
 	source := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing,
-		Ignore: c.Ignore, Words: c.Words, Sheet: c.Sheet, ZeroBased: c.ZeroBased, Regression: c.Regression}
-	source.Reading = cmp.Or(c.Reading, source.NewestReading())
+		Ignore: c.Ignore, Words: c.Words, Sheet: c.Sheet, ZeroBased: c.ZeroBased, Regression: c.Regression, ByRange: c.Scaling == job.RangeScaling}
 	switch {
 	case c.Regression && c.Format != "csv":
 		return fmt.Errorf("--regression is for tables, and %s is %s: convert it to CSV", c.File, c.Format)

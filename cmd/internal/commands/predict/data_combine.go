@@ -75,7 +75,7 @@ func (c *DataCmd) tableFlags() (given []string) {
 	for flag, set := range map[string]bool{
 		"--format": c.Format != "", "--label": c.Label != "", "--separator": c.Separator != "", "--decimal": c.Decimal != "",
 		"--missing": c.Missing != "", "--ignore": len(c.Ignore) > 0, "--words": len(c.Words) > 0, "--sheet": c.Sheet != "",
-		"--zero-based": c.ZeroBased != "", "--regression": c.Regression, "--reading": c.Reading != 0, "--split": c.Split != "",
+		"--zero-based": c.ZeroBased != "", "--regression": c.Regression, "--scaling": c.Scaling != "", "--split": c.Split != "",
 	} {
 		if set {
 			given = append(given, flag)

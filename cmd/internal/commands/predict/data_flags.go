@@ -19,7 +19,7 @@ const (
 	listSetting = `(?:--set )?'data\.(?:ignore|words)=\[(?:` + quotedText + `|[^"\]\n])*\]'`
 	// setting matches a field that has a flag, and what joins it to a value.
 	setting = `(?:set )?data\.regression=true|data\.name: (?:csv|libsvm)\b|` +
-		`data\.(?:label|separator|decimal|missing|ignore|words|sheet|zero_based|regression|reading)\b(?:=|: (?:mean|point|comma)\b)?`
+		`data\.(?:label|separator|decimal|missing|ignore|words|sheet|zero_based|regression|scaling)\b(?:=|: (?:mean|point|comma)\b)?`
 )
 
 var (

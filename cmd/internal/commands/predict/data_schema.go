@@ -97,13 +97,13 @@ func (c *DataCmd) split() error {
 	}
 	spec, err := (&jobflags.Flags{File: c.Split}).LoadChecked(func(s *job.Spec) error {
 		d := &s.Data
-		if d.Reading == 0 && rundir.Exists(d.Schema) { // The new schema keeps the scaling of the job's.
-			d.Reading = worker.NewJobReading(s)
+		if rundir.Exists(d.Schema) { // The new schema keeps the scaling of the job's.
+			d.Scaling = worker.ScalingOf(s)
 		}
 		d.Name, d.Path, d.Schema = c.Format, c.File, ""
 		d.Label, d.Separator, d.Decimal, d.Missing = cmp.Or(c.Label, d.Label), cmp.Or(c.Separator, d.Separator), cmp.Or(c.Decimal, d.Decimal), cmp.Or(c.Missing, d.Missing)
 		d.Ignore, d.Words, d.Sheet = append(d.Ignore, c.Ignore...), append(d.Words, c.Words...), cmp.Or(c.Sheet, d.Sheet)
-		d.Reading = cmp.Or(c.Reading, d.Reading)
+		d.Scaling = cmp.Or(c.Scaling, d.Scaling)
 		d.Regression = d.Regression || c.Regression
 		return s.Validate()
 	})

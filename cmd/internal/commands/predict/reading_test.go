@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"tributary/cmd/internal/commands/up"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/job"
 	"tributary/worker"
 )
 
@@ -39,62 +37,37 @@ func visitsTable(t *testing.T) string {
 }
 
 func TestRunKeepsItsReading(t *testing.T) {
-	for features, sets := range map[int][]string{1: nil, 20: {"data.reading=1"}} {
-		dir := filepath.Join(t.TempDir(), "run")
-		first := brief(dir, sets...)
-		first.Data = visitsTable(t)
-		if err := first.Run(t.Context()); err != nil {
+	dir := filepath.Join(t.TempDir(), "run")
+	first := brief(dir)
+	first.Data = visitsTable(t)
+	if err := first.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	saved := read(t, filepath.Join(dir, rundir.JobFile))
+	for line, want := range map[string]struct {
+		features     int
+		standardized bool
+	}{"scaling: standard": {1, true}, "reading: 7": {1, true}, "reading: 5": {1, false}, "": {20, false}} {
+		file := filepath.Join(t.TempDir(), rundir.JobFile)
+		if err := os.WriteFile(file, bytes.Replace(saved, []byte("scaling: standard"), []byte(line), 1), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if file := filepath.Join(dir, rundir.JobFile); sets != nil { // The job file of an earlier release does not have the field.
-			if err := os.WriteFile(file, regexp.MustCompile(` *reading: 1\n`).ReplaceAll(read(t, file), nil), 0o644); err != nil {
+		for _, isSaved := range []bool{true, false} {
+			if !isSaved { // A new job from the same file has today's rules.
+				want.features, want.standardized = 1, true
+			}
+			s, err := (&jobflags.Flags{File: file, Saved: isSaved}).Load()
+			if err != nil {
 				t.Fatal(err)
 			}
-		}
-		again := &up.Cmd{RunFlags: up.RunFlags{Plain: true}}
-		again.Resume, again.Set = dir, []string{"steps=8"}
-		if err := again.Run(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if m, err := worker.OpenClassifier(filepath.Join(dir, rundir.ModelFile)); err != nil || m.Schema.Dim() != features || rundir.ReadSummary(dir).Step != 8 {
-			t.Errorf("%v: %+v, %v; want %d features after 8 steps", sets, m, err, features)
-		}
-		again.Set = []string{fmt.Sprint("data.reading=", 1+len(sets))}
-		wantLine(t, again.Run(t.Context()), "data.reading", "cannot change in a run")
-	}
-}
-
-// Workers parse the data file of a stored job as it was parsed at first, and submitting its job file again names the
-// same job.
-func TestRecordKeepsItsReading(t *testing.T) {
-	path := visitsTable(t)
-	record := func(sets ...string) *job.Record {
-		s, err := (&jobflags.Flags{Data: path, Set: sets}).Load()
-		if err != nil {
-			t.Fatal(err)
-		}
-		rec, err := worker.NewRecord(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return rec
-	}
-	for _, was := range []*job.Record{record("data.reading=1"), record()} {
-		b, err := was.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		stored, err := job.DecodeRecord(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if task, err := worker.NewTask(stored.Spec); err != nil || task.Digest != was.Data.Digest {
-			t.Errorf("reading %d: a worker reads other data than the job's: %v", was.Data.Reading, err)
-		}
-		if again, err := rundir.KeepDataSettings(record(), stored, false); err != nil || !stored.Same(again.WithFormerDefaults(stored)) {
-			t.Errorf("reading %d: the same job file is another job: %v", was.Data.Reading, err)
+			if set, err := worker.Load(s); err != nil || set.Schema.Dim() != want.features || set.Schema.Standardized != want.standardized {
+				t.Errorf("%q, saved %v: got %+v, %v, want %+v", line, isSaved, set, err, want)
+			}
 		}
 	}
+	again := &up.Cmd{RunFlags: up.RunFlags{Plain: true}}
+	again.Resume, again.Set = dir, []string{"data.scaling=range"}
+	wantLine(t, again.Run(t.Context()), "data", "cannot change in a run")
 }
 
 // printedBy returns what a command writes to standard output and to standard error.

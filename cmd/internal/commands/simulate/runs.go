@@ -84,9 +84,9 @@ func (c *Cmd) runs() ([]*simulated, error) {
 	if _, err := os.Stat(c.Replay); c.Replay != "" && err != nil {
 		return nil, fmt.Errorf("--replay: %w", err)
 	}
-	if c.Replay != "" && c.ChoseReading { // A replay reads the table as its run did.
-		if was, err := rundir.ReadJob(filepath.Dir(c.Replay)); err == nil && was.Data.IsTable() {
-			runs[0].spec.Data.Reading = was.Data.Reading
+	if c.Replay != "" { // A replay reads the table as its run did.
+		if was, err := rundir.ReadJob(filepath.Dir(c.Replay)); err == nil && was.Data.IsTable() && base.Data.IsTable() {
+			runs[0].spec.Data = runs[0].spec.Data.ReadLike(&was.Data)
 		}
 	}
 	if runs[0].task, err = worker.NewTask(runs[0].spec); err != nil {

@@ -73,7 +73,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return c.PrintLoaded(spec)
+		return jobflags.Print(spec)
 	}
 	runs, err := c.runs()
 	if err != nil {

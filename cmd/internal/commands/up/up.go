@@ -125,7 +125,7 @@ func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
 	if err != nil {
 		return nil, err
 	}
-	spec.Data.Regression = task.Spec.Data.Regression // The label may have turned out to be continuous.
+	spec.Data = task.Spec.Data // It has the scaling, and the label may have turned out to be continuous.
 	if c.Resume == "" {
 		if err := task.CheckData(); err != nil {
 			return nil, err

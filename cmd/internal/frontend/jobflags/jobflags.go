@@ -40,8 +40,6 @@ type Flags struct {
 	text        []byte
 	assignments []string          // the assignments of --data, --label and --set, with each @FILE replaced by its content
 	Combined    *jobfile.Combined `kong:"-"`
-	// ChoseReading says that the job's data.reading is the default, and not the user's.
-	ChoseReading bool `kong:"-"`
 	// detectedRegression says that [Flags.DetectRegression] has set data.regression.
 	detectedRegression bool
 }
@@ -115,7 +113,6 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	if err := cmp.Or(check(s), f.Combined.CheckHoldout()); err != nil {
 		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
 	}
-	f.chooseReading(s)
 	return s, nil
 }
 
@@ -250,18 +247,8 @@ func PrefixError(file string, err error) error {
 	return errors.Join(errs...)
 }
 
-// PrintLoaded is like [Print], but leaves out a data.reading that the user has not named. The printed job then still
-// takes the reading of its stored job, or of a model that is added to it.
-func (f *Flags) PrintLoaded(s *job.Spec) error {
-	c := *s
-	if f.ChoseReading {
-		c.Data.Reading = 0
-	}
-	return Print(&c)
-}
-
-// PrintSubmitted is like [Flags.PrintLoaded], and shows the intervals that a new job of large nodes gets at submission.
-func (f *Flags) PrintSubmitted(s *job.Spec) error { return f.PrintLoaded(f.withNodeIntervals(s)) }
+// PrintSubmitted is like [Print], and shows the intervals that a new job of large nodes gets at submission.
+func (f *Flags) PrintSubmitted(s *job.Spec) error { return Print(f.withNodeIntervals(s)) }
 
 // withNodeIntervals returns s with the defaults of large nodes, which depend on the size of the model. If the data
 // cannot be read here, that size is unknown, and it returns s.

@@ -5,22 +5,9 @@ import (
 	"io"
 	"os"
 
-	"tributary/dataset"
 	"tributary/job"
 	"tributary/worker"
 )
-
-// chooseReading gives a new job on a table its data.reading, unless the user has named one.
-func (f *Flags) chooseReading(s *job.Spec) {
-	f.ChoseReading = s.Data.IsTable() && s.Data.Reading == 0
-	// The saved job of a sparse model has the newest reading, although the model that it may now name scales by range.
-	sparse := !f.Saved && s.Model.Kind == "sparse" && s.Data.Reading >= dataset.StandardReading
-	if f.ChoseReading {
-		s.Data.Reading = worker.NewJobReading(s)
-	} else if sparse && s.Data.Reading <= dataset.AmountsReading {
-		s.Data.Reading = min(s.Data.Reading, worker.NewJobReading(s))
-	}
-}
 
 // DetectRegression sets data.regression if the label of the job's table is continuous. Other jobs learn that when they
 // load their data, but a search names its metrics before. An unreadable table is reported when it is loaded.
@@ -29,10 +16,8 @@ func (f *Flags) DetectRegression(s *job.Spec) {
 	if !s.Data.IsTable() || s.Data.Regression || err != nil || !info.Mode().IsRegular() && !info.IsDir() {
 		return // A pipe can be read only once.
 	}
-	whole := *s
-	new(Flags).chooseReading(&whole)
 	trial := s.Trial()
-	trial.Data.Reading = worker.ReadingOf(&whole) // The search's goal may need classes.
+	trial.Data.Reading.AmountsAreClasses = worker.KeepsClasses(s) // The search's goal may need classes.
 	if set, err := worker.Load(trial); err == nil {
 		s.Data.Regression = set.Train.Continuous
 		f.detectedRegression = set.Train.Continuous
@@ -44,7 +29,7 @@ func (f *Flags) DetectRegression(s *job.Spec) {
 func (f *Flags) KeepClasses(s *job.Spec) bool {
 	if f.detectedRegression {
 		s.Data.Regression = false
-		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
+		s.Data.Reading.AmountsAreClasses = true
 	}
 	return f.detectedRegression
 }

@@ -21,7 +21,7 @@ import (
 // Create makes a run folder, writes the job file for s into it and returns the folder's path. If dir is empty, Create
 // picks a new, unique name. If dir already holds a run, the error suggests running command with --resume.
 func Create(dir string, s *job.Spec, command string) (string, error) {
-	b, err := jobfile.Marshal(withReading(s))
+	b, err := jobfile.Marshal(withScaling(s))
 	if err != nil {
 		return "", err
 	}
@@ -41,7 +41,7 @@ func Create(dir string, s *job.Spec, command string) (string, error) {
 
 // SaveJob replaces the job file of the run in dir.
 func SaveJob(dir string, s *job.Spec) error {
-	b, err := jobfile.Marshal(withReading(s))
+	b, err := jobfile.Marshal(withScaling(s))
 	if err != nil {
 		return err
 	}

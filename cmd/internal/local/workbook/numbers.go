@@ -56,7 +56,7 @@ func number(stored, shown string) (text string, ok bool) {
 // threeDecimals matches, in a sheet's XML, a number such as 1.234, whose point could pass for a thousands separator.
 var threeDecimals = regexp.MustCompile(`v>-?[1-9]\d{0,2}\.\d{3}</`)
 
-// markDecimals rewrites numbers such as 1.234 as 1.2340, for jobs and models with a data.reading up to 4. Otherwise, if
+// markDecimals rewrites numbers such as 1.234 as 1.2340, for jobs and models of releases up to 0.3.0. Otherwise, if
 // the column also has text such as "2,5", package dataset could take the point for a thousands separator.
 func markDecimals(sheet []byte) []byte {
 	return threeDecimals.ReplaceAllFunc(sheet, func(m []byte) []byte {

@@ -2,6 +2,7 @@ package workbook
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/xuri/excelize/v2"
 
 	"tributary/dataset"
+	"tributary/internal/reading"
 )
 
 // sheetOf returns a workbook whose first column repeats the cells in a number format. A cell that starts with an
@@ -85,7 +87,7 @@ func TestWorkbookIsReadLikeItsCSVFile(t *testing.T) {
 			t.Run(c.name+"/label "+label, func(t *testing.T) {
 				source := func(file []byte) dataset.Source {
 					path := saved(t.TempDir(), "table", file)
-					return dataset.Source{Name: "csv", Path: path, Label: label, Decimal: c.decimal, Reading: c.reading}
+					return dataset.Source{Name: "csv", Path: path, Label: label, Decimal: c.decimal, Rules: reading.Stored(cmp.Or(c.reading, reading.Current))}
 				}
 				got, want := must(source(book).Describe()), must(source(text).Describe())
 				if got.Digest != want.Digest {

@@ -14,6 +14,7 @@ import (
 	"github.com/xuri/excelize/v2"
 
 	"tributary/dataset"
+	"tributary/internal/reading"
 )
 
 func must[T any](x T, err error) T {
@@ -50,7 +51,7 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 
 func TestStoredJobReadsPercentagesAsFractions(t *testing.T) {
 	want := must(describe(t, must(os.ReadFile("testdata/plain.csv")), ""))
-	book := dataset.Source{Name: "csv", Path: "testdata/report.xlsx", Sheet: "Sales", Missing: dataset.MissingMean, Reading: 4}
+	book := dataset.Source{Name: "csv", Path: "testdata/report.xlsx", Sheet: "Sales", Missing: dataset.MissingMean, Rules: reading.Stored(4)}
 	if got := must(book.Describe()); got.Digest != want.Digest {
 		t.Errorf("got  %s\nwant %s", got.Line(), want.Line())
 	}

@@ -19,7 +19,6 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
 	"tributary/job"
 	"tributary/worker"
 )
@@ -229,7 +228,7 @@ func (x *comparison) sets(v *variant, point []string) []string {
 func (x *comparison) spec(v *variant, point []string, seed uint64) (*job.Spec, error) {
 	s, err := (&jobflags.Flags{File: x.Job, Set: append(x.sets(v, point), fmt.Sprint("seed=", seed))}).Load()
 	if err == nil && x.classes {
-		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
+		s.Data.Reading.AmountsAreClasses = true
 	}
 	return s, err
 }
@@ -245,14 +244,14 @@ func (x *comparison) readData() (err error) {
 			if s, err = x.spec(v, p, x.Tune); err != nil {
 				return err
 			}
-			x.classes = x.classes || worker.ReadingOf(s) < dataset.AmountsReading
+			x.classes = x.classes || worker.KeepsClasses(s)
 		}
 	}
 	if !s.Data.IsTable() {
 		return nil
 	}
 	if x.classes {
-		s.Data.Reading = min(s.Data.Reading, dataset.StandardReading)
+		s.Data.Reading.AmountsAreClasses = true
 	}
 	if rec, err := worker.NewRecord(s); err == nil { // The runs report what keeps them from reading the file.
 		jobflags.DescribeData(os.Stderr, rec)
