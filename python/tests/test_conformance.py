@@ -20,15 +20,15 @@ DRAWN_SEEDS = range(200 if SOAK else 12 if LONG else 0)
 
 # If a process that does not lead had the claim, the one that may lead would not get it, and neither would save.
 CLAIMS_ONLY_TO_LEAD = """
-from tributary.hf import _trainer
+from tributary._launch import last_leader
 
-def has_had_leader(*args, own=_trainer.has_had_leader):
-    if own(*args):
-        _trainer.claim_folder = None
+def has_had_leader(self, own=last_leader.LastLead._has_had_leader):
+    if own(self):
+        last_leader.claim_folder = None
         return True
     return False
 
-_trainer.has_had_leader = has_had_leader
+last_leader.LastLead._has_had_leader = has_had_leader
 """
 # The other process finds no trace of the leader at the last barrier, as under a launcher without a shared run folder.
 LEADER_HAS_LEFT = """

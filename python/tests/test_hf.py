@@ -393,7 +393,7 @@ class HuggingFace(unittest.TestCase):
 
         leader, other, elsewhere = trainer("shared"), trainer("shared"), trainer("elsewhere")
         leader.train()
-        with mock.patch("tributary.hf._trainer.claim_folder", return_value=False):
+        with mock.patch("tributary._launch.last_leader.claim_folder", return_value=False):
             other.train()
             with self.assertLogs("tributary", "WARNING") as logs:
                 elsewhere.train()
@@ -425,7 +425,7 @@ class HuggingFace(unittest.TestCase):
         lost = BestCheckpoint(str(self.dir / "job"), self.job, 2)
         lost.hold(keeps_result=False)
         lost.release()
-        with mock.patch("tributary.hf._trainer.claim_folder", return_value=False), mock.patch("tributary._frameworks.outcome.PATIENCE", 0):
+        with mock.patch("tributary._launch.last_leader.claim_folder", return_value=False), mock.patch("tributary._frameworks.outcome.PATIENCE", 0):
             with self.assertLogs("tributary") as logs:
                 self.best_first().train()
         self.assertIn("no successor has come", logs.output[-1])

@@ -13,7 +13,7 @@ from tributary._launch import last_leader
 crashed, other = pathlib.Path("crashed"), pathlib.Path("other")
 if ME == 1 or os.environ.get("OTHER_MACHINE"):
     train(lambda step: wait(pathlib.Path("back").exists) if step == 39 else None)
-    last_leader.lead_last("fit", {}, finished=True)
+    last_leader.LastLead("fit").keep()
     os.symlink(str(os.getpid()), other)
     sys.exit(int(sys.argv[1]))
 if not crashed.exists():
@@ -22,7 +22,7 @@ if not crashed.exists():
 pathlib.Path("back").touch()
 wait(lambda: other.is_symlink() and not os.path.exists("/proc/" + os.readlink(other)))
 wait(lambda: sys.argv[1] == "0" or not os.path.exists(last_leader._mark("fit")))
-print("leads", last_leader.leads_finished("fit", {}))
+print("leads", last_leader.LastLead("fit").take())
 """
 WAIT = """
 def wait(condition):
@@ -33,7 +33,7 @@ TORCHRUN = """
 import os, sys
 from tributary._launch import last_leader
 
-print(last_leader.leads_finished("fit", {}))
+print(last_leader.LastLead("fit").take())
 assert sys.argv[1] == "succeeds"
 """
 

@@ -30,7 +30,7 @@ import tributary
 from tributary._launch import job_queries, last_leader
 
 if sys.argv[1] == "trainer":
-    last_leader.allow_repeat("fit")
+    last_leader.LastLead("fit").allow_repeat()
 name = {"worker": "0-guest"} if ME == "8" else {}  # It sorts first, and so gets rank 0.
 trained = False
 try:
@@ -41,8 +41,8 @@ try:
             s.push(rank, {"w": -np.ones(4096)})
 except tributary.Done:  # As in the trainers, it may come from joining a finished job.
     steps = round(s.final()["w"].mean()) if trained else job_queries.describe("fit", {}).steps
-if s._leads if trained else last_leader.leads_finished("fit", {}):
-    last_leader.note_lead("fit")
+if s._leads if trained else last_leader.LastLead("fit").take():
+    last_leader.LastLead("fit").keep()
     save(steps)
 """
 TRAINER = """

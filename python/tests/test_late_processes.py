@@ -40,7 +40,7 @@ class LateProcess(unittest.TestCase):
 
     def test_it_says_once_that_another_has_led(self):
         with mock.patch.dict(os.environ, TRIBUTARY_LOCAL_RANK="1"):
-            last_leader.note_lead("job")
+            last_leader.LastLead("job").keep(self.folder)
         with self.assertLogs("tributary") as logs:
-            self.assertEqual([last_leader.has_had_leader("job", {}) for _ in range(2)], [True, True])
+            self.assertEqual([last_leader.LastLead("job").take(self.folder) for _ in range(2)], [False, False])
         self.assertEqual(["has led to the end" in line for line in logs.output], [True])

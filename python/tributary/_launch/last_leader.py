@@ -14,13 +14,14 @@ import os
 import sys
 import tempfile
 import zlib
+from typing import Optional
 
 from .._base import launchers
 from .._base.once import WarnOnce
 from .._base.run_folder import tell_launcher
 from . import machines
 from .job_queries import describe
-from .leading import keep_lead, leads_late, unsaved_job
+from .leading import claim_folder, keep_lead, leads_late, unsaved_job
 
 _warn = WarnOnce()
 
@@ -54,58 +55,68 @@ def _write_mark(path: str, pid: int) -> None:
                 file.write(_process())
 
 
-def note_lead(job: str) -> None:
-    """Takes note that this process leads a job that has finished."""
-    if "TRIBUTARY_RUN_FOLDER" in os.environ:  # tributary run removes the marks of a process that fails.
-        _write_mark(_mark(job), os.getpid())
-        tell_launcher("led", job)
-        machines.note_lead(True)
-    elif path := _mark(job):
-        atexit.register(_write_mark, path, os.getpid())
+class LastLead:
+    """Decides whether this process leads a job after its last step, and tells the other processes and the launcher."""
 
+    def __init__(self, job: str, connection: Optional[dict] = None) -> None:
+        self._job = job
+        self._connection = connection or {}
 
-def allow_repeat(job: str) -> None:
-    """Lets `tributary run` start the script once more if the job's leader is lost after the last step."""
-    tell_launcher("repeatable", job)
+    def allow_repeat(self) -> None:
+        """Lets `tributary run` start the script once more if the job's leader is lost after the last step."""
+        tell_launcher("repeatable", self._job)
 
+    @property
+    def is_repeat(self) -> bool:
+        """Whether this process was started for that reason."""
+        return unsaved_job() == self._job
 
-def repeats_last_save(job: str) -> bool:
-    """Reports whether this process was started for that reason."""
-    return unsaved_job() == job
+    def take(self, folder: Optional[str] = None) -> bool:
+        """Takes the lead of a job that had finished before this process came, and reports whether it did.
 
+        With an output folder, any process may lead, but only one for each folder. Otherwise only the first may.
+        """
+        if unsaved_job():
+            leads = self.is_repeat
+        elif folder is None:
+            leads = not machines.follows() and leads_late(self._job, self._connection) and not self._has_had_leader()
+        else:  # A process that may not lead must leave the claim to the one that may.
+            leads = not self._has_had_leader() and claim_folder(folder)
+        if leads:
+            self._announce()
+        return leads
 
-def lead_last(job: str, connection: dict, finished: bool) -> None:
-    """Keeps the lead for the process that has led the last step before the job finished or was stopped."""
-    keep_lead(job, connection)
-    if finished:
-        note_lead(job)
+    def keep(self, folder: Optional[str] = None, finished: bool = True) -> None:
+        """Keeps the lead for the process that has led the last step before the job finished or was stopped."""
+        if folder is None:
+            keep_lead(self._job, self._connection)
+        else:  # A process that arrives now must not save at the same time.
+            claim_folder(folder)
+        if finished:
+            self._announce()
 
+    def _announce(self) -> None:
+        if "TRIBUTARY_RUN_FOLDER" in os.environ:  # tributary run removes the mark if the process fails.
+            tell_launcher("led", self._job)
+            _write_mark(_mark(self._job), os.getpid())
+        elif path := _mark(self._job):
+            atexit.register(_write_mark, path, os.getpid())
 
-def _led_on_other_machine(job: str, connection: dict) -> bool:
-    """Reports whether the job finished under another launcher while `tributary run` restarted this process."""
-    restarted = "TRIBUTARY_RUN_RESTARTED" in os.environ
-    found = describe(job, connection) if restarted else None
-    return found is not None and found.led_by not in ((), (launchers.identity(), launchers.task()))
+    def _has_had_leader(self) -> bool:
+        """Reports whether another process of this launch has led the finished job."""
+        job = self._job
+        try:
+            with open(_mark(job)) as file:
+                led = file.read() != _process()
+        except OSError:
+            led = self._was_led_elsewhere()
+        if led:
+            text = "job %r: another process of this launch has led to the end, so this one does not lead"
+            _warn.about(job, text, job)
+        return led
 
-
-def has_had_leader(job: str, connection: dict) -> bool:
-    """Reports whether another process of this launch has led the finished job."""
-    if unsaved_job():
-        return not repeats_last_save(job)
-    try:
-        with open(_mark(job)) as file:
-            led = file.read() != _process()
-    except OSError:
-        led = _led_on_other_machine(job, connection)
-    if led:
-        _warn.about(job, "job %r: another process of this launch has led to the end, so this one does not lead", job)
-    return led
-
-
-def leads_finished(job: str, connection: dict) -> bool:
-    """Reports whether this process leads a job that had finished before it came."""
-    may_lead = repeats_last_save(job) or not machines.follows()
-    leads = may_lead and leads_late(job, connection) and not has_had_leader(job, connection)
-    if leads:
-        note_lead(job)
-    return leads
+    def _was_led_elsewhere(self) -> bool:
+        """Reports whether the job finished under another launcher while `tributary run` restarted this process."""
+        restarted = "TRIBUTARY_RUN_RESTARTED" in os.environ
+        found = describe(self._job, self._connection) if restarted else None
+        return found is not None and found.led_by not in ((), (launchers.identity(), launchers.task()))

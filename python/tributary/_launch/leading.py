@@ -160,7 +160,7 @@ def claim_folder(folder: str) -> bool:
     file = _lasting(hidden_file(folder, "claim"), temporary=True)
     if not file.claim():
         file.release()
-        return bool(unsaved_job())
+        return False
     return True
 
 

@@ -1,10 +1,7 @@
 """What `tributary run --machines LIST` tells a script about its machine."""
 
-import contextlib
-import functools
 import json
 import os
-import pathlib
 import socket
 
 
@@ -26,11 +23,3 @@ def name() -> str:
 def follows() -> bool:
     """Reports whether another machine of the list leads at the start."""
     return _place().get("follows", False)
-
-
-@functools.lru_cache(maxsize=None)
-def note_lead(leads: bool) -> None:
-    """Tells the launcher, once, that this process leads. The launcher's last line names the machines that led."""
-    if leads:
-        with contextlib.suppress(KeyError, OSError):
-            pathlib.Path(_place()["led"]).touch()

@@ -6,7 +6,7 @@ from typing import Any, Optional
 from .._frameworks.csv_logs import begin_new_versions
 from .._frameworks.job_state import JobState
 from .._frameworks.records import Records
-from .._launch.last_leader import repeats_last_save
+from .._launch.last_leader import LastLead
 from .._wrap.finished import Finished, has_own_eval
 from ..torch import Optimizer
 from ._kept import KeptState
@@ -83,7 +83,7 @@ class Succession:
 
     def owes_train_end(self, step: int) -> bool:
         """Reports whether this process has no step to repeat, but the last leader may have died in `on_train_end`."""
-        return self._opt.leads and repeats_last_save(self._opt.job) and self._has_ended_within(step)
+        return self._opt.leads and LastLead(self._opt.job).is_repeat and self._has_ended_within(step)
 
     def _keeps_files(self, saved: dict, step: int) -> bool:
         """Reports whether the job had finished, and its last checkpoint needs no repetition or would suffer by one."""
@@ -92,7 +92,7 @@ class Succession:
             return True
         if self._has_ended_within(step):
             return True
-        if repeats_last_save(self._opt.job) or not (is_finished or saved["steps"] < self._opt.steps):
+        if LastLead(self._opt.job).is_repeat or not (is_finished or saved["steps"] < self._opt.steps):
             return False
         return self._shared.written_at(step) == (step, True)
 

@@ -33,7 +33,6 @@ type Place struct {
 	Servers int    `json:"servers,omitempty"` // the length of the list
 	Absent  int    `json:"absent,omitempty"`  // the machines of the list without which the run has started
 	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.
-	Led     string `json:"led,omitempty"`     // a file that a script creates when it leads
 	Log     string `json:"log,omitempty"`     // the file for the logs of connections
 	// ThirdCopy becomes [job.Record.ThirdCopy].
 	ThirdCopy bool `json:"third_copy,omitempty"`

@@ -119,14 +119,14 @@ func (l *launcher) lastWorker(ctx context.Context, name string) string {
 // awaitOwnSaves waits while a script of this launcher leads a finished job, until ctx ends.
 func (l *launcher) awaitOwnSaves(ctx context.Context) {
 	for _, job := range l.saves.jobs() {
-		if !l.saves.ownPart(job).leads {
+		if !l.saves.ownPart(job).phase.leaderRuns() {
 			continue
 		}
-		if lastWorker := l.lastWorker(ctx, job); ctx.Err() != nil || !l.saves.ownPart(job).hasLeader(lastWorker) {
+		if lastWorker := l.lastWorker(ctx, job); ctx.Err() != nil || !l.saves.ownReport(job).hasLeader(lastWorker) {
 			continue
 		}
 		l.out.say("job %q has finished; waiting for its leader to save and exit, after a signal as far as --notice %v allows", job, l.cmd.notice())
-		for l.saves.ownPart(job).leads && admin.Sleep(ctx, retryEvery) {
+		for l.saves.ownPart(job).phase.leaderRuns() && admin.Sleep(ctx, retryEvery) {
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (l *launcher) awaitOwnSaves(ctx context.Context) {
 // warnOfUnsaved says which last saves this launcher has cut short after a signal.
 func (l *launcher) warnOfUnsaved() {
 	for _, job := range l.saves.jobs() {
-		if own := l.saves.ownPart(job); own.Led && !own.Done {
+		if own := l.saves.ownReport(job); own.Led && !own.Done {
 			l.out.say("warning: %v", l.unsavedError(job))
 		}
 	}

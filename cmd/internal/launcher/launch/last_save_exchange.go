@@ -40,15 +40,6 @@ type saveExchange struct {
 
 type reportKey struct{ job, launcher string }
 
-// ownSave is a launcher's part in the last save of one job.
-type ownSave struct {
-	saveReport
-	leader   *process  // has last taken the lead
-	leads    bool      // That start of the process still runs.
-	isPublic bool      // The report matters to others. During training, only the launchers of leaders send theirs.
-	followed time.Time // when the launcher began to listen to the others
-}
-
 // exchangeSaves sets l.saves, which works until the launcher's parts end.
 func (l *launcher) exchangeSaves() {
 	x := &saveExchange{servers: l.cluster.servers, id: rand.Text(), patience: l.cmd.Wait, hearsAll: l.cmd.list != nil,
@@ -105,10 +96,9 @@ func (x *saveExchange) change(f func()) {
 	defer x.mu.Unlock()
 	f()
 	for job, s := range x.own {
-		s.Running = x.running
-		s.isPublic = s.isPublic || s.leader != nil || s.Offers && !s.Running
+		s.isPublic = s.isPublic || s.leader != nil || s.offers && !x.running
 		if s.isPublic {
-			data, _ := json.Marshal(s.saveReport) // Strings and booleans always encode.
+			data, _ := json.Marshal(s.report(x.id, x.running)) // Strings and booleans always encode.
 			x.servers.announce(comm.LastSaveSubject(job, x.sender), data)
 		}
 	}
@@ -117,7 +107,7 @@ func (x *saveExchange) change(f func()) {
 // follow returns the own part in a job, and listens to the others from then on. The caller holds x.mu.
 func (x *saveExchange) follow(job string) *ownSave {
 	if x.own[job] == nil {
-		x.own[job] = &ownSave{saveReport: saveReport{Launcher: x.id}, followed: time.Now()}
+		x.own[job] = &ownSave{followed: time.Now()}
 		if !x.hearsAll {
 			x.servers.listen(comm.LastSaveSubject(job, "*"), x.receive)
 		}
@@ -135,59 +125,37 @@ func (x *saveExchange) noteEntry(p *process, e attach.Entry) {
 		case attach.Serves:
 			x.follow(e.Job)
 		case attach.Repeatable:
-			x.follow(e.Job).Offers = true
+			x.follow(e.Job).offers = true
 		case attach.Leads:
-			x.follow(e.Job).beginLead(p, e.Leader)
+			x.follow(e.Job).note(p, takesLead)
+			x.own[e.Job].worker = e.Leader
 		case attach.Led:
-			x.follow(e.Job).beginSave(p)
+			x.follow(e.Job).note(p, beginsSave)
 		case attach.Ended:
-			if s := x.own[e.Job]; s != nil && s.Offers {
+			if s := x.own[e.Job]; s != nil && s.offers {
 				s.isPublic = true
 			}
 		case attach.Joined:
 			for job, s := range x.own {
-				if s.isLedBy(p) && s.Led {
-					s.endLead(job != e.Job) // A job that gets further steps needs another save.
+				if job == e.Job {
+					s.note(p, trainsOn)
+				} else {
+					s.note(p, joinsOther)
 				}
 			}
 		}
 	})
 }
 
-func (s *ownSave) isLedBy(p *process) bool { return s.leads && s.leader == p }
-
-func (s *ownSave) beginLead(p *process, worker string) {
-	s.saveReport = saveReport{Launcher: s.Launcher, Worker: worker, Offers: s.Offers}
-	s.leader = p
-	s.leads = true
-}
-
-func (s *ownSave) beginSave(p *process) {
-	s.Led = true
-	s.Done = false
-	s.leader = p
-	s.leads = true
-}
-
-// endLead takes note that the leader has given up the lead by itself.
-func (s *ownSave) endLead(hasSaved bool) {
-	s.Worker = ""
-	s.Led = hasSaved
-	s.Done = hasSaved
-	s.leads = false
-}
-
 // noteExit takes note that a start of a process has ended, by itself or not.
 func (x *saveExchange) noteExit(p *process, byItself bool) {
+	end := isKilled
+	if byItself {
+		end = exits
+	}
 	x.change(func() {
 		for _, s := range x.own {
-			switch {
-			case !s.isLedBy(p):
-			case byItself:
-				s.endLead(s.Led)
-			default:
-				s.leads = false
-			}
+			s.note(p, end)
 		}
 	})
 }
@@ -200,7 +168,7 @@ func (x *saveExchange) noteEnd(mayRepeat bool) {
 	x.change(func() {
 		x.running = false
 		for _, s := range x.own {
-			s.Offers = s.Offers && mayRepeat
+			s.offers = s.offers && mayRepeat
 		}
 	})
 }
@@ -209,8 +177,7 @@ func (x *saveExchange) noteEnd(mayRepeat bool) {
 func (x *saveExchange) noteRepeat(job string) {
 	x.change(func() {
 		x.running = true
-		x.own[job].Led = true
-		x.own[job].Repeats = true
+		x.own[job].note(nil, beginsRepeat)
 	})
 }
 
@@ -242,9 +209,24 @@ func (x *saveExchange) ownPart(job string) ownSave {
 	return *cmp.Or(x.own[job], &ownSave{})
 }
 
+// ownReport returns the launcher's report about a job.
+func (x *saveExchange) ownReport(job string) saveReport {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.own[job] == nil {
+		return saveReport{}
+	}
+	return x.own[job].report(x.id, x.running)
+}
+
+// hasLed reports whether a script of the launcher has led any job.
+func (x *saveExchange) hasLed() bool {
+	return slices.ContainsFunc(x.jobs(), func(job string) bool { return x.ownPart(job).leader != nil })
+}
+
 // reports returns the latest report of each launcher about a job.
 func (x *saveExchange) reports(job string) []saveReport {
-	all := []saveReport{x.ownPart(job).saveReport}
+	all := []saveReport{x.ownReport(job)}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for key, r := range x.heard {

@@ -327,12 +327,11 @@ const exitGrace = 5 * time.Second
 // runScripts runs the scripts until all have ended. If this process started the cluster, runScripts then stops
 // unfinished jobs at a checkpoint.
 func (l *launcher) runScripts(ctx context.Context, command []string) error {
-	used, err := os.CreateTemp("", "tributary-run-")
+	remove, err := l.createUsed()
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = used.Close(), os.Remove(used.Name()) }()
-	l.used = used.Name()
+	defer remove()
 	if l.drill, err = newDrill(l.cmd.Drill, l.cmd.Dir); err != nil {
 		return fmt.Errorf("--drill: %w", err)
 	}
@@ -374,6 +373,16 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 		l.awaitClients(func() bool { return r.broker.Clients() > r.ownClients })
 	}
 	return err
+}
+
+// createUsed creates the empty file l.used.
+func (l *launcher) createUsed() (remove func(), err error) {
+	used, err := os.CreateTemp("", "tributary-run-")
+	if err != nil {
+		return nil, err
+	}
+	l.used = used.Name()
+	return func() { _, _ = used.Close(), os.Remove(used.Name()) }, nil
 }
 
 func (l *launcher) warnNoneJoined() {

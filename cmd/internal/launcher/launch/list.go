@@ -148,8 +148,8 @@ func (l *launcher) enlist(ctx context.Context, gaveWayTo machines.Rival) (_ *mem
 	}
 	cfg := machines.Config{Machine: m.Machine, Release: cli.Release(), Job: c.Job, Notes: notes,
 		Wait: c.Wait, Limit: c.cutOffLimit(), UntilFinished: c.UntilFinished, GaveWayTo: gaveWayTo}
-	state := machines.State{Processes: c.Nproc, Ranks: c.localRanks(), MinMachines: c.MinMachines, Fresh: c.Fresh, Locked: true,
-		From: c.From != "", HasBackup: c.From == "-" || rundir.Exists(c.From)}
+	state := machines.State{Process: machines.Process{Processes: c.Nproc, Ranks: c.localRanks(), MinMachines: c.MinMachines},
+		Launch: machines.Launch{Fresh: c.Fresh, Locked: true, From: c.From != "", HasBackup: c.From == "-" || rundir.Exists(c.From)}}
 	m.peers, err = machines.Listen(l.system, cfg, state, l.out.say)
 	return m, err
 }

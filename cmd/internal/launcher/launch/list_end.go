@@ -24,7 +24,7 @@ func lacksParts(s machines.State) bool { return s.LacksParts }
 // leave takes this machine out of the run after a signal. If the job cannot continue without it, the whole run stops.
 func (m *listed) leave(signalled context.Context, own *scripts) error {
 	lostAt := time.Now().Add(m.cmd.notice())
-	m.peers.Enter(machines.Leaving)
+	m.peers.Tell(machines.Leaves())
 	s := machines.AwaitDuty(context.Background(), m.peers, m.out.say)
 	if s.Duty == machines.HandOver {
 		m.out.say("moving this machine's work to the others, which keep training; to stop the whole job, press Ctrl-C on all of them, "+

@@ -240,10 +240,10 @@ func (m *listed) shareWait(s *watch.Status, shared string) string {
 }
 
 func (m *listed) shareEvent(e watch.Event) {
-	m.peers.Update(func(s *machines.State) {
-		kept := s.Events[max(0, len(s.Events)+1-sharedEvents):]
-		s.Events = append(slices.Clone(kept), e)
-	})
+	m.peers.Tell(machines.ProgressChanged(func(p *machines.Progress) {
+		kept := p.Events[max(0, len(p.Events)+1-sharedEvents):]
+		p.Events = append(slices.Clone(kept), e)
+	}))
 }
 
 // rebalance asks a running job to spread its shards, if a machine that should hold some has none.

@@ -32,14 +32,7 @@ func (m *listed) connectToPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	holds, met := m.folder.Holding(notes), m.folder.Met()
-	m.peers.Update(func(s *machines.State) {
-		s.Locked = false
-		s.Holds = holds
-		if !s.Fresh && (holds.Plan.Run == met.Run || holds.Plan.Run == 0 || holds.Jobless) {
-			s.KnownRun, s.Replaces, s.Seen = cmp.Or(s.KnownRun, met.Run), met.Replaces, met.Jobs
-		}
-	})
+	m.peers.Tell(machines.Unlocked(m.folder.Holding(notes), m.folder.Met()))
 	return nil
 }
 

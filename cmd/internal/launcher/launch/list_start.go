@@ -26,7 +26,7 @@ func (m *listed) start(ctx context.Context) error {
 	defer done()
 	err := m.startParts(starting)
 	if err == nil {
-		m.peers.Enter(machines.Ready)
+		m.peers.Tell(machines.PartsStarted())
 		m.out.say("this machine is ready; any machine lists the jobs with: tributary jobs %s", m.cluster.flags)
 		err = errors.Join(m.awaitJobs(starting), m.requests().WithdrawRefused(m.peers.View()))
 	}
@@ -131,7 +131,7 @@ func (m *listed) startOwnBroker() error {
 		return err
 	}
 	if m.cluster.broker, err = m.system.startBroker(o); err == nil {
-		m.peers.Update(func(s *machines.State) { s.Listens = true })
+		m.peers.Tell(machines.BrokerStarted())
 	}
 	return err
 }
@@ -179,10 +179,7 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 	case err != nil:
 		return m.failAll(ctx, err)
 	}
-	m.peers.Update(func(s *machines.State) {
-		s.Job = m.cmd.Job
-		s.Holds.Requests = nil
-	})
+	m.peers.Tell(machines.JobsOpened(m.cmd.Job))
 	if err := m.requests().WithdrawRefused(m.peers.View()); err != nil {
 		return err
 	}
@@ -191,7 +188,7 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 
 // openJobs restores the jobs that need it, applies --from and the requests to go back, and resumes all jobs.
 func (m *listed) openJobs(ctx context.Context) error {
-	m.peers.Update(func(s *machines.State) { s.Opens = true })
+	m.peers.Tell(machines.OpensJobs())
 	file := m.backupFile()
 	if err := recovery.NewRestorer(m.machine(), m.cluster.forRecovery(), file).Restore(ctx); err != nil {
 		return err
@@ -216,7 +213,7 @@ func (m *listed) repeat(lines []string) {
 // failAll makes the other launchers end with the error too, unless only this one was interrupted. It returns err.
 func (m *listed) failAll(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
-		m.peers.Update(func(s *machines.State) { s.Error = err.Error() })
+		m.peers.Tell(machines.StartFailed(err))
 		m.peers.Finish("", true)
 		machines.AwaitDuty(context.Background(), m.peers, m.out.say)
 	}

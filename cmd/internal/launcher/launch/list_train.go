@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/cmd/internal/local/rundir"
 )
 
 // scripts are the copies of the script on one listed machine.
@@ -33,7 +31,7 @@ func (s *scripts) done() <-chan struct{} {
 
 // train runs the scripts, and keeps the machine in the run until all scripts have ended everywhere or ctx ends.
 func (m *listed) train(ctx context.Context, command []string) error {
-	remove, err := m.createMarks()
+	remove, err := m.createUsed()
 	if err != nil {
 		return err
 	}
@@ -51,7 +49,7 @@ func (m *listed) train(ctx context.Context, command []string) error {
 	}
 	pending := m.cmd.Nproc > 0 && !m.quarantine.Excluded()
 	if tooLate || !pending {
-		m.peers.Enter(machines.Serving)
+		m.peers.Tell(machines.OnlyServes())
 	}
 	for ctx.Err() == nil {
 		m.noteLead()
@@ -70,7 +68,7 @@ func (m *listed) train(ctx context.Context, command []string) error {
 		}
 		if pending && (!tooLate || m.hasWork(ctx)) {
 			pending = false
-			m.peers.Enter(machines.Training)
+			m.peers.Tell(machines.ScriptsStarted())
 			m.sayJob(ctx)
 			own.ended = m.startScripts(restarts, command)
 		}
@@ -96,7 +94,7 @@ func (m *listed) train(ctx context.Context, command []string) error {
 func (m *listed) noteLostSave() {
 	for _, job := range m.saves.jobs() {
 		if state, _ := judgeSave(m.saves.reports(job), ""); state == saveLost && !m.peers.State().Failed {
-			m.peers.Update(func(s *machines.State) { s.Failed = true })
+			m.peers.Tell(machines.SaveLost())
 		}
 	}
 }
@@ -105,10 +103,7 @@ func (m *listed) noteLostSave() {
 func (m *listed) startAgain(ctx context.Context, own *scripts, command []string) {
 	m.out.say("the other machines have advanced the job, so this one starts its scripts again")
 	_ = os.Truncate(m.used, 0) // If that fails, a late failure counts as one after training.
-	m.peers.Update(func(s *machines.State) {
-		s.Phase = machines.Training
-		s.Failed = false
-	})
+	m.peers.Tell(machines.ScriptsStarted())
 	own.err = nil
 	own.ended = m.startScripts(ctx, command)
 }
@@ -134,17 +129,6 @@ func (c *Cmd) cutOffLimit() time.Duration {
 		return *c.StepTimeout
 	}
 	return 30 * time.Minute
-}
-
-// createMarks creates the empty files to which scripts write when they connect, and when they lead.
-func (m *listed) createMarks() (remove func(), err error) {
-	dir, err := os.MkdirTemp("", "tributary-run-")
-	if err != nil {
-		return nil, err
-	}
-	m.used = filepath.Join(dir, "used")
-	m.cmd.place.Led = filepath.Join(dir, "led")
-	return func() { _ = os.RemoveAll(dir) }, os.WriteFile(m.used, nil, 0o600)
 }
 
 // hasWork reports whether a job is known to need workers.
@@ -181,14 +165,14 @@ func (m *listed) sayJob(ctx context.Context) {
 
 // noteLead tells the other launchers, and later launches, which machines have led, once a script here does.
 func (m *listed) noteLead() {
-	if m.peers.State().Led != nil || !rundir.Exists(m.cmd.place.Led) {
+	if m.peers.State().Led != nil || !m.saves.hasLed() {
 		return
 	}
 	led := m.announcer.leaders()
 	if !slices.Contains(led, m.Name()) {
 		led = append(led, m.Name())
 	}
-	m.peers.Update(func(s *machines.State) { s.Led = led })
+	m.peers.Tell(machines.ScriptLed(led))
 	m.remember()
 }
 
@@ -201,16 +185,7 @@ func (m *listed) noteEnd(ctx context.Context, own *scripts) {
 	}
 	own.ended = nil
 	m.noteLead()
-	m.peers.Update(func(s *machines.State) {
-		s.Phase = machines.Serving
-		s.Succeeded = own.err == nil
-		s.Failed = own.err != nil
-		s.Halt = halt
-		if errors.As(own.err, new(hopeless)) {
-			s.Stops = true
-			s.Error = own.err.Error()
-		}
-	})
+	m.peers.Tell(machines.ScriptsEnded(machines.Outcome{Err: own.err, Hopeless: errors.As(own.err, new(hopeless)), Halt: halt}))
 	switch {
 	case own.err == nil || !own.replaceable || m.peers.View().ScriptsEnded():
 	case m.cmd.retriesAfter(own.err):

@@ -46,7 +46,8 @@ func TestAStartKnowsWhatItHasServedAndLed(t *testing.T) {
 	for job, event := range map[string]attach.Event{"late": attach.Joined, "ranks": attach.Serves, "learner": attach.Trained, "told": attach.Led} {
 		p.journal.Add(attach.Entry{Event: event, Job: job})
 	}
-	for job, leader := range map[string]string{"marked": "1 ", "other": "10 "} {
+	p.journal.Add(attach.Entry{Event: attach.Led, Job: "other"})
+	for job, leader := range map[string]string{"told": "1 ", "other": "10 "} {
 		if err := os.WriteFile(filepath.Join(p.folder, ledMark+job), []byte(leader), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -54,8 +55,10 @@ func TestAStartKnowsWhatItHasServedAndLed(t *testing.T) {
 	if p.run(exec.Command("false")) == nil {
 		t.Fatal("want a failure")
 	}
-	if slices.Sort(p.served); !slices.Equal(p.served, []string{"learner", "ranks"}) || !slices.Equal(p.led, []string{"told", "marked"}) || p.markedJobs() != nil {
-		t.Errorf("it has served %v and led %v, and keeps the marks of %v", p.served, p.led, p.markedJobs())
+	marks, _ := filepath.Glob(filepath.Join(p.folder, ledMark+"*"))
+	if slices.Sort(p.served); !slices.Equal(p.served, []string{"learner", "ranks"}) || !slices.Equal(p.led, []string{"told", "other"}) ||
+		!slices.Equal(marks, []string{filepath.Join(p.folder, ledMark+"other")}) {
+		t.Errorf("it has served %v and led %v, and keeps the marks of %v", p.served, p.led, marks)
 	}
 	if p.begin(); p.served != nil || p.led != nil {
 		t.Errorf("the next start has served %v and led %v", p.served, p.led)

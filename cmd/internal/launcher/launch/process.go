@@ -128,11 +128,8 @@ func (p *process) run(cmd *exec.Cmd) error {
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
 	err := p.await(exited)
-	for _, job := range p.markedJobs() {
-		p.led = with(p.led, job)
-		if err != nil { // Another process may now lead the job, since this one may not have saved it.
-			_ = os.Remove(filepath.Join(p.folder, ledMark+job))
-		}
+	if err != nil {
+		p.removeMarks()
 	}
 	return err
 }
@@ -219,22 +216,17 @@ func (p *process) noteLoads(entries []attach.Entry) {
 	}
 }
 
-// ledMark is the start of the name of a file that says which process has led a finished job.
+// ledMark is the start of the name of a file that tells the other scripts which process has led a finished job.
 const ledMark = "led-"
 
-// markedJobs returns the finished jobs whose marks name this process as the leader.
-func (p *process) markedJobs() (jobs []string) {
-	files, _ := os.ReadDir(p.folder)
-	for _, f := range files {
-		job, isMark := strings.CutPrefix(f.Name(), ledMark)
-		if !isMark {
-			continue
-		}
-		if leader, _ := os.ReadFile(filepath.Join(p.folder, f.Name())); strings.HasPrefix(string(leader), fmt.Sprint(p.index, " ")) {
-			jobs = append(jobs, job)
+// removeMarks lets other processes lead the finished jobs that this one has led, and may not have saved.
+func (p *process) removeMarks() {
+	for _, job := range p.led {
+		mark := filepath.Join(p.folder, ledMark+job)
+		if leader, _ := os.ReadFile(mark); strings.HasPrefix(string(leader), fmt.Sprint(p.index, " ")) {
+			_ = os.Remove(mark) // Otherwise no other process leads, and the run fails with this one's error.
 		}
 	}
-	return jobs
 }
 
 // with returns names with name among them.

@@ -70,36 +70,31 @@ type agreement struct {
 	exchange
 	status Status
 
-	phase         Phase         // at the last tick
-	entered       time.Duration // when that phase began
-	present       int           // the number of launchers in the meeting
-	arrival       time.Duration // when that number last changed
-	undecided     time.Duration // when the launcher last had no reason to exit
-	failure       error         // why the meeting fails, once the others have had the time to see it too
-	hadMajority   time.Duration
-	uninterrupted time.Duration // when it last knew of no signal that stops the run
-	stayed        time.Duration // when it had last not departed
-	setback       Setback       // of a restore without the store; see [agreement.noteSetback]
-	setbackSince  time.Duration
-	sawFinish     bool // The last launch that it has seen has finished the jobs.
+	phase Phase // at the last tick
+	phaseWaits
+	present int   // the number of launchers in the meeting
+	failure error // why the meeting fails, once the others have had the time to see it too
 
+	cutOff      stopwatch // It works without a majority of the brokers.
+	interrupted stopwatch // It knows of a signal that stops the run.
+	departed    stopwatch
+
+	setback     Setback // of a restore without the store; see [agreement.noteSetback]
+	sameSetback stopwatch
+	obstacle    error // see [View.obstacle]
+	obstructed  stopwatch
+
+	sawFinish    bool  // The last launch that it has seen has finished the jobs.
 	mayResume    bool  // It is closing, and returns to the handshake if signals have stopped the run.
 	finishedTerm int64 // the highest term when it began to close
-
-	obstacle     error         // see [View.obstacle]
-	unobstructed time.Duration // when that last changed, or was nil
 }
 
 const tickEvery = 250 * time.Millisecond
 
 // newAgreement returns the agreement of a launcher whose state has its flags, its folder and the time of its start.
 func newAgreement(cfg Config, own State) *agreement {
-	a := &agreement{exchange: newExchange(cfg, own), status: Status{Duty: Wait}}
-	a.update(func(s *State) {
-		s.Phase = Meeting
-		s.Host = cfg.Name()
-		s.Recovers = cfg.UntilFinished
-	})
+	a := &agreement{exchange: newExchange(cfg, firstState(cfg, own)), status: Status{Duty: Wait}}
+	a.own.Changes++ // No relay has this state yet.
 	a.decide(0)
 	return a
 }
@@ -120,15 +115,11 @@ func (a *agreement) decide(now time.Duration) {
 	a.refresh()
 	if a.own.Phase != a.phase {
 		a.phase = a.own.Phase
-		a.entered, a.arrival, a.undecided = now, now, now
+		a.phaseWaits = newPhaseWaits(now)
 		a.obstacle = nil
 	}
-	if a.view.HasMajority() || !a.own.In(Training, Serving) {
-		a.hadMajority = now
-	}
-	if !a.own.Interrupted {
-		a.uninterrupted = now
-	}
+	a.cutOff.held(!a.view.HasMajority() && a.own.In(Training, Serving), now)
+	a.interrupted.held(a.own.Interrupted, now)
 	if a.status.Duty != Exit && a.status.Duty != Return {
 		a.status.Awaited = ""
 		a.status.Duty, a.status.Cause = a.duty()
@@ -137,10 +128,7 @@ func (a *agreement) decide(now time.Duration) {
 	a.status.View, a.status.Hosts = a.view, a.hosts
 	a.status.LatestTerm = a.holders.latestTerm()
 	a.status.holders = a.noted
-	if !a.own.Departs {
-		a.stayed = now
-	}
-	a.status.isEarly = now-a.stayed <= spread
+	a.status.isEarly = a.departed.held(a.own.Departs, now) <= spread
 	a.status.Leavers = a.leavers()
 	a.status.Accepted = a.isAccepted()
 }
@@ -161,46 +149,4 @@ func (a *agreement) duty() (Duty, error) {
 		return a.whileClosing(), nil
 	}
 	return a.whileRunning()
-}
-
-// meetAgain returns to the handshake. The launcher keeps its place, and its folder has the given content.
-func (a *agreement) meetAgain(holds Holding) {
-	stopped := max(a.view.stoppedTerm(a.own.Plan.Store), a.own.ClosedTerm)
-	a.update(func(s *State) {
-		*s = State{Started: s.Started, Changes: s.Changes, Phase: Meeting, Host: s.Host, Term: s.Term, Store: s.Store,
-			StoppedTerm: stopped, Processes: s.Processes, Ranks: s.Ranks, Reached: s.Reached, Holds: holds,
-			Recovers: s.Recovers, Recovered: s.Stuck, Waited: s.waited(), Exclusion: s.Exclusion,
-			MinMachines: s.MinMachines, KnownRun: s.KnownRun, Seen: s.Seen, Stock: s.Stock, Fetched: s.Fetched,
-			RestoreDue: s.RestoreDue, GivesWayTo: s.GivesWayTo}
-	})
-	a.status.Duty = Wait
-}
-
-// depart makes the others count this launcher as absent, while it still serves its files.
-func (a *agreement) depart() {
-	a.update(func(s *State) { s.Departs, s.Notice = true, true })
-	a.status.Duty = Exit
-}
-
-// finish enters the phase Closing. failed is true if the launcher will exit with an error.
-func (a *agreement) finish(end End, failed bool) {
-	a.mayResume = a.cfg.UntilFinished && end != Finished && !failed
-	a.finishedTerm = a.holders.latestTerm()
-	a.update(func(s *State) {
-		s.Notice = s.HasNotice()
-		s.Phase = Closing
-		s.End = end
-		if s.Interrupted {
-			a.closeInterrupted(s)
-		}
-	})
-}
-
-// closeInterrupted notes in the state of a closing launcher that signals have stopped the run.
-func (a *agreement) closeInterrupted(s *State) {
-	s.Interrupted = true
-	s.Resumes = a.mayResume
-	if s.End == Stopped {
-		s.ClosedTerm = a.finishedTerm
-	}
 }

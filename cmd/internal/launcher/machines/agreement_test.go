@@ -177,7 +177,7 @@ func FuzzMessages(f *testing.F) {
 		if json.Unmarshal([]byte(greeting), &h) != nil || json.Unmarshal([]byte(text), &m) != nil {
 			return
 		}
-		a := newAgreement(Config{Machine: Machine{List: List{"a", "b", "c"}}}, State{Started: 1})
+		a := newAgreement(Config{Machine: Machine{List: List{"a", "b", "c"}}}, State{Process: Process{Started: 1}})
 		a.accept(0)
 		a.tick(0)
 		for _, l := range slices.Clone(a.open) {

@@ -47,14 +47,14 @@ const startLimit = time.Minute
 // mayTakeCopies reports whether a launcher should finish its start although the run stops, because its server can then
 // take the checkpoint files of the machines that leave.
 func (a *agreement) mayTakeCopies() bool {
-	return a.view.HasMajority() && a.view.Any(State.HasNotice) && a.now-a.uninterrupted < startLimit
+	return a.view.HasMajority() && a.view.Any(State.HasNotice) && a.interrupted.read(a.now) < startLimit
 }
 
 func (a *agreement) sharedError() error { return a.view.SharedError(a.cfg.Place) }
 
 // whileStaying returns the duty of a launcher whose broker and server are up.
 func (a *agreement) whileStaying() (Duty, error) {
-	v, cutOff := a.view, a.now-a.hadMajority
+	v, cutOff := a.view, a.cutOff.read(a.now)
 	seesAll := cutOff == 0 || cutOff > a.cfg.Wait // Without a majority, it may be cut off from machines that still train.
 	switch {
 	case v.Any(State.stopsRun):
@@ -70,7 +70,7 @@ func (a *agreement) whileStaying() (Duty, error) {
 
 // whileLeaving returns the duty of a launcher that got a signal. If the job cannot continue without it, the run stops.
 func (a *agreement) whileLeaving() (Duty, error) {
-	if a.now-a.entered < spread { // A scheduler signals all machines at once.
+	if a.inPhase.read(a.now) < spread { // A scheduler signals all machines at once.
 		return Wait, nil
 	}
 	why := a.view.whyStop(a.cfg.Place)
@@ -79,7 +79,7 @@ func (a *agreement) whileLeaving() (Duty, error) {
 	}
 	endsAnyway := a.view.Any(State.Ends)
 	a.update(func(s *State) {
-		s.Stops = true
+		s.stopRun(nil)
 		s.Interrupted = s.Interrupted || !endsAnyway
 	})
 	return Stop, errors.New(why)
@@ -94,16 +94,15 @@ func (a *agreement) whileClosing() Duty {
 	hasReceiver := a.view.Any(State.TakesCopies)
 	copies := func(s State) bool { return hasReceiver && s.needsCopies() }
 	if copies(a.own) {
-		a.undecided = a.now
+		a.unneeded.restart(a.now)
 		return Copy
 	}
 	busy := a.view.Where(func(s State) bool { return !s.In(Absent, Meeting, Closing) || copies(s) })
 	if busy = slices.DeleteFunc(busy, func(place int) bool { return resumed(a.view[place]) }); len(busy) > 0 {
 		a.status.Awaited = a.hosts.Names(busy) + " to end"
-		a.undecided = a.now
 	}
 	switch {
-	case a.now-a.undecided < spread/2: // The others must learn this launcher's last state.
+	case a.unneeded.held(len(busy) == 0, a.now) < spread/2: // The others must learn this launcher's last state.
 		return Wait
 	case a.own.Resumes && !a.own.Notice:
 		return Return

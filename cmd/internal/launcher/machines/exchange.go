@@ -30,13 +30,13 @@ type exchange struct {
 	relay    relay
 	disputes disputes
 
-	heard     side // See [exchange.hear].
-	heardAt   time.Duration
-	gaveWayAt time.Duration
+	heard      side // See [exchange.hear].
+	sideUnseen stopwatch
+	givingWay  stopwatch
 
-	heardOfRun time.Duration // when a launcher that has started was last seen
-	lookUpAt   time.Duration
-	lookUps    int
+	runUnseen stopwatch // It has seen no launcher that has started.
+	lookUpAt  time.Duration
+	lookUps   int
 
 	// These fields follow from the others. The slices are replaced, never modified.
 	stale bool
@@ -163,7 +163,7 @@ func (x *exchange) learn(place int, h holder) {
 
 // learnAll merges the holders in the greeting of a running launcher.
 func (x *exchange) learnAll(all holders) {
-	x.heardOfRun = x.now
+	x.runUnseen.restart(x.now)
 	for place, h := range all {
 		x.learn(place, h)
 	}
@@ -237,10 +237,7 @@ func (x *exchange) expire(now time.Duration) {
 	if x.view.Any(State.hasStarted) || x.view.Any(State.waitsAsReplacement) {
 		x.disputes.dropLists()
 	}
-	switch {
-	case x.view.Any(State.hasStarted):
-		x.heardOfRun = now
-	case now-x.heardOfRun > findWithin && x.holders.latestTerm() > 0: // That launch has ended, so the list counts again.
+	if x.runUnseen.held(!x.view.Any(State.hasStarted), now) > findWithin && x.holders.latestTerm() > 0 { // That launch has ended, so the list counts again.
 		x.former.retireAll(x.holders, now)
 		x.holders = holdersOf(x.cfg.List)
 		x.stale = true

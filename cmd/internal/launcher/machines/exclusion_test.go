@@ -12,14 +12,7 @@ func (l *launcher) halt(notFinite bool) {
 	})
 }
 
-func (l *launcher) adoptExclusion(e Exclusion) {
-	l.update(func(s *State) {
-		s.Exclusion, s.Halt, s.Failed = e, Halt{}, false
-		if !e.Excludes(*s) {
-			s.Phase = Training
-		}
-	})
-}
+func (l *launcher) adoptExclusion(e Exclusion) { l.update(Excluded(e).Apply) }
 
 // works lets time pass, and checks that no launcher has begun to stop the run.
 func (w *world) works(count int) {

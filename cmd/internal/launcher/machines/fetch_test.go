@@ -44,7 +44,7 @@ func TestWhatAWaitingReplacementFetches(t *testing.T) {
 	} {
 		v := make(View, MostKeepers+2)
 		for place := range c.place + 1 {
-			v[place] = State{Phase: Meeting, Host: fmt.Sprint("h", place), Stock: Stock{Run: 5, Takes: true}}
+			v[place] = State{Phase: Meeting, Process: Process{Host: fmt.Sprint("h", place)}, Files: Files{Stock: Stock{Run: 5, Takes: true}}}
 		}
 		v[0].Stock.Jobs = filesAt(8)
 		if c.place == 2 {

@@ -86,14 +86,17 @@ func TestFind(t *testing.T) {
 func TestDecide(t *testing.T) {
 	old := Plan{Run: 5, Store: 5, Size: 4, Trainers: 4}
 	holds := Holding{Plan: old, Runs: []int64{5}, Own: true, Store: true}
+	meets := func(holds Holding, fresh bool) State {
+		return State{Phase: Meeting, Process: Process{Processes: 1, Holds: holds}, Launch: Launch{Fresh: fresh}}
+	}
 	states := map[rune]State{
-		'e': {Phase: Meeting, Processes: 1},                                               // an empty folder
-		'0': {Phase: Meeting},                                                             // -n 0
-		'h': {Phase: Meeting, Processes: 1, Holds: holds},                                 // the folder of the old run
-		'f': {Phase: Meeting, Processes: 1, Holds: holds, Fresh: true},                    // the same with --fresh
-		'o': {Phase: Meeting, Processes: 1, Holds: Holding{Plan: Plan{Run: 3, Store: 3}}}, // the folder of another run
-		't': {Phase: Training, Plan: old},
-		'c': {Phase: Closing, Plan: old},
+		'e': meets(Holding{}, false),                             // an empty folder
+		'0': {Phase: Meeting},                                    // -n 0
+		'h': meets(holds, false),                                 // the folder of the old run
+		'f': meets(holds, true),                                  // the same with --fresh
+		'o': meets(Holding{Plan: Plan{Run: 3, Store: 3}}, false), // the folder of another run
+		't': {Phase: Training, Launch: Launch{Plan: old}},
+		'c': {Phase: Closing, Launch: Launch{Plan: old}},
 	}
 	for machines, want := range map[string]string{
 		"eeee": "run 9, store 9, 4 train", "eee-": "waits", "0e0e": "2 train", "000": "none would train",
@@ -124,7 +127,7 @@ func TestDecide(t *testing.T) {
 }
 
 func TestEmptyStoreWaitsForAllMachines(t *testing.T) {
-	v := View{{Phase: Ready}, {Phase: Ready, HasBackup: true}, {Phase: Meeting}, {}}
+	v := View{{Phase: Ready}, {Phase: Ready, Launch: Launch{HasBackup: true}}, {Phase: Meeting}, {}}
 	for empty, want := range map[bool]string{true: "1 [2 3]", false: "1 []"} {
 		if got := fmt.Sprint(v.Opener(empty)); got != want {
 			t.Errorf("empty store %v: got %s, want %s", empty, got, want)
@@ -180,7 +183,7 @@ func TestPeersNameTheirObstacle(t *testing.T) {
 	}
 	own := newKeys()
 	first := start(0, "1.0", own)
-	first.Update(func(s *State) { s.Phase, s.Term = Training, 1 })
+	first.Tell(Event{func(s *State) { s.Phase, s.Term = Training, 1 }})
 	expect := func(release string, k *keys.Broker, want string) {
 		t.Helper()
 		p := start(1, release, k)

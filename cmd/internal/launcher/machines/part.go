@@ -128,11 +128,9 @@ func (a *agreement) noteSetback() {
 	if a.own.MinMachines > 0 && !a.view.IsOpen() {
 		s, _ = a.view.setbackWithoutStore()
 	}
-	if s.Job != a.setback.Job || s.From != a.setback.From || s.To != a.setback.To {
-		a.setbackSince = a.now
-	}
+	waited := a.sameSetback.held(s.Job == a.setback.Job && s.From == a.setback.From && s.To == a.setback.To, a.now)
 	a.setback = s
-	if due := s.Job != "" && a.now-a.setbackSince >= s.Wait(); due != a.own.RestoreDue {
+	if due := s.Job != "" && waited >= s.Wait(); due != a.own.RestoreDue {
 		a.update(func(s *State) { s.RestoreDue = due })
 	}
 }
@@ -178,9 +176,9 @@ func (a *agreement) planWithPart(v View) *Plan {
 // hasWaitedForAbsent reports whether it is time to continue without the absent machines.
 func (a *agreement) hasWaitedForAbsent() bool {
 	if a.view.knowsRun() {
-		return a.view.isRestoreDue() && a.now-a.arrival >= patience && a.leavers() == nil
+		return a.view.isRestoreDue() && a.noArrival.read(a.now) >= patience && a.leavers() == nil
 	}
-	return a.now-a.arrival >= a.longWait()
+	return a.noArrival.read(a.now) >= a.longWait()
 }
 
 // aboutPart returns the end of a line about absent machines, which says what --min-machines does about them.

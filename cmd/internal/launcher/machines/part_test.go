@@ -320,7 +320,7 @@ func TestWhyNoPart(t *testing.T) {
 		list := List{"a", "b", "c", "d"}
 		v := make(View, len(list))
 		for place, letter := range machines {
-			v[place] = State{Phase: Meeting, Host: list[place], Processes: 1, MinMachines: 2, Recovers: true, Reached: 3}
+			v[place] = State{Phase: Meeting, Process: Process{Host: list[place], Processes: 1, MinMachines: 2, Recovers: true, Reached: 3}}
 			changes[letter](&v[place])
 		}
 		if got := fmt.Sprint(Machine{List: list}.whyNoPart(v)); !strings.Contains(got, want) {

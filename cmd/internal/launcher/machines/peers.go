@@ -67,7 +67,7 @@ func (p *Peers) ReleasePorts(ports ...int) {
 
 // Connect begins the exchange. Both ends of each connection must have the certificate in config.
 func (p *Peers) Connect(config *tls.Config) {
-	p.call(func(a *agreement, now time.Duration) { a.entered, a.arrival = now, now })
+	p.call(func(a *agreement, now time.Duration) { a.phaseWaits = newPhaseWaits(now) })
 	p.tls.Store(config)
 	p.running.Go(p.keepTicking)
 }
@@ -79,11 +79,8 @@ func (p *Peers) Close() {
 	p.running.Wait()
 }
 
-// Update changes this launcher's state.
-func (p *Peers) Update(change func(*State)) { p.change(func(a *agreement) { a.update(change) }) }
-
-// Enter changes this launcher's phase.
-func (p *Peers) Enter(phase Phase) { p.Update(func(s *State) { s.Phase = phase }) }
+// Tell changes this launcher's state.
+func (p *Peers) Tell(e Event) { p.change(func(a *agreement) { a.update(e.Apply) }) }
 
 // Finish says that this launcher needs the others no more. failed is true if it will exit with an error.
 func (p *Peers) Finish(end End, failed bool) { p.change(func(a *agreement) { a.finish(end, failed) }) }

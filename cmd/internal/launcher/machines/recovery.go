@@ -54,11 +54,8 @@ func (a *agreement) lookForObstacle() error {
 	if why == nil && a.mayGiveUpStore() {
 		grace, why = patience, errStoreLost
 	}
-	if why == nil || why != a.obstacle {
-		a.obstacle = why
-		a.unobstructed = a.now
-	}
-	stuck := a.own.Recovers && a.now-a.unobstructed > grace
+	stuck := a.obstructed.held(why != nil && why == a.obstacle, a.now) > grace && a.own.Recovers
+	a.obstacle = why
 	if stuck != a.own.Stuck {
 		a.update(func(s *State) { s.Stuck = stuck })
 	}
@@ -71,10 +68,7 @@ func (a *agreement) lookForObstacle() error {
 // recoverFrom returns the duty of a launcher whose run cannot continue for the given reason.
 func (a *agreement) recoverFrom(why error) (Duty, error) {
 	if why == errPartsLost && a.view.Any(func(s State) bool { return s.Recovered }) {
-		a.update(func(s *State) {
-			s.Stops = true
-			s.Error = errTriedOnce.Error()
-		})
+		a.update(StopsRun(errTriedOnce).Apply)
 		return Stop, nil
 	}
 	a.update(func(s *State) { s.ClosedTerm = a.holders.latestTerm() }) // The others follow, as after a stop that they have missed.

@@ -71,16 +71,14 @@ func (x *exchange) hear(other side) {
 		x.heard = other
 		x.heard.Trains = false
 		x.heard.HasJob = other.HasJob || own.HasJob
-		x.heardAt = x.now
+		x.sideUnseen.restart(x.now)
 	}
 }
 
 // forgetSide forgets a side of which no launcher has been seen for a while.
 func (x *exchange) forgetSide() {
 	isHeard := func(s State) bool { return s.LatestPlan().Store == x.heard.Store }
-	if x.view.Any(isHeard) || x.holders.latestStore() == x.heard.Store {
-		x.heardAt = x.now
-	} else if x.now-x.heardAt > findWithin {
+	if x.sideUnseen.held(!x.view.Any(isHeard) && x.holders.latestStore() != x.heard.Store, x.now) > findWithin {
 		x.heard = side{}
 	}
 }
@@ -135,7 +133,7 @@ func (x *exchange) hasLeft(s side) bool {
 
 func (x *exchange) giveWayTo(r Rival) {
 	if x.own.GivesWayTo.Host == "" {
-		x.gaveWayAt = x.now
+		x.givingWay.restart(x.now)
 		x.update(func(s *State) { s.GivesWayTo = r })
 	}
 }
@@ -171,13 +169,13 @@ func (a *agreement) whileGivingWay() (Duty, error) {
 		why = fmt.Errorf("this run began with --min-machines, and %s has an earlier one, so this one ends, and both folders are kept; "+
 			"move the folders of the unwanted run away, and start the same command again", rival.Host)
 		if a.own.Stays() && a.own.Error == "" {
-			a.update(func(s *State) { s.Stops, s.Error = true, why.Error() })
+			a.update(StopsRun(why).Apply)
 		}
 		if !a.own.In(Meeting, Starting) {
 			return "", nil
 		}
 	}
-	if a.now-a.gaveWayAt <= spread { // The others of this side must learn of it.
+	if a.givingWay.read(a.now) <= spread { // The others of this side must learn of it.
 		return a.status.Duty, a.status.Cause
 	}
 	return Exit, why

@@ -18,10 +18,10 @@ func (a *agreement) whileMeeting() (Duty, error) {
 	}
 	if present := len(a.view.Where(State.isPresent)); present != a.present || a.view.Any(State.Ends) || a.own.Locked {
 		a.present = present
-		a.arrival = a.now
+		a.noArrival.restart(a.now)
 	}
 	if a.failure != nil {
-		if a.now-a.undecided > 2*spread { // The others must come to the same error.
+		if a.disagreed.read(a.now) > 2*spread { // The others must come to the same error.
 			return Exit, a.failure
 		}
 		return Wait, nil
@@ -31,9 +31,7 @@ func (a *agreement) whileMeeting() (Duty, error) {
 	case plan != nil:
 		a.adopt(*plan)
 		return Work, nil
-	case err == nil:
-		a.undecided = a.now
-	case a.now-a.undecided > spread: // Until then, machines that train may still appear.
+	case a.disagreed.held(err != nil, a.now) > spread: // Until then, machines that train may still appear.
 		a.failure = err
 	}
 	return a.keepWaiting()
@@ -63,7 +61,7 @@ func (a *agreement) plan() (*Plan, error) {
 		return nil, nil
 	}
 	v := a.view.withoutSpentFlags()
-	plan, err := a.cfg.At(a.hosts).Decide(v, a.now-a.arrival < patience)
+	plan, err := a.cfg.At(a.hosts).Decide(v, a.noArrival.read(a.now) < patience)
 	if plan == nil && err == nil && a.own.MinMachines > 0 {
 		plan = a.planWithPart(v)
 	}
@@ -140,9 +138,7 @@ func (a *agreement) adopt(plan Plan) {
 		a.learn(place, holder{Host: host, Term: 1})
 	}
 	a.update(func(s *State) {
-		s.Phase = Starting
-		s.Plan = plan
-		s.Store = plan.Store
+		s.begin(plan)
 		s.Founders = founders
 		s.Replaces = false
 		s.KnownRun = 0
@@ -161,9 +157,9 @@ func (a *agreement) keepWaiting() (Duty, error) {
 	a.status.Awaited = a.awaited()
 	resumes := a.own.hasStarted() || a.cfg.UntilFinished && !a.beginsNewRun()
 	switch limit := a.cfg.Limit; {
-	case resumes && limit > 0 && a.now-a.entered > max(limit, 2*patience):
+	case resumes && limit > 0 && a.inPhase.read(a.now) > max(limit, 2*patience):
 		return Exit, fmt.Errorf("the job is unfinished, and this machine has waited for the step timeout of %v for %s", limit, a.status.Awaited)
-	case a.now-a.arrival <= a.longWait() || a.own.hasStarted():
+	case a.noArrival.read(a.now) <= a.longWait() || a.own.hasStarted():
 		return Wait, nil
 	}
 	if err := a.whyGiveUp(); err != nil {

@@ -12,27 +12,30 @@ import (
 	"tributary/watch"
 )
 
-// Phase says how far a launcher has come.
-type Phase string
-
-// These are the phases of a launcher, in their usual order.
-const (
-	Absent   Phase = ""
-	Meeting  Phase = "meeting"  // It waits for the others, and has changed nothing.
-	Starting Phase = "starting" // It has a plan, and starts its broker and its server.
-	Ready    Phase = "ready"    // Both are up, and it waits until the jobs have been restored and resumed.
-	Training Phase = "training" // Its scripts run.
-	Serving  Phase = "serving"  // It runs no script, or none any more.
-	Leaving  Phase = "leaving"  // It got a signal.
-	Closing  Phase = "closing"  // It needs the others no more, and ends when they say the same.
-)
-
-// State is what a launcher tells the others about itself. Its slices are replaced, never modified.
+// State is what a launcher tells the others about itself. Each part has one lifetime and one writer. Other packages change
+// it only through an [Event]. Its slices are replaced, never modified.
 type State struct {
-	Started int64 // the time in nanoseconds, which tells the launchers of one place apart
-	Changes int   // counts the changes of this state
-	Phase   Phase
+	Phase Phase // Only phases.go changes it.
+
+	Process
+	Files
+
+	// A return to the handshake resets these parts.
+	Launch
+	Progress
+	Shelf
+}
+
+// Process is the part of a [State] that lasts from the launcher's start to its exit. Only this package writes it.
+type Process struct {
+	Started int64  // the time in nanoseconds, which tells the launchers of one place apart
+	Changes int    // counts the changes of the state
 	Host    string // its entry in its own list
+
+	Processes   int // -n
+	Ranks       int // -n times --bundle
+	MinMachines int `json:",omitzero"` // --min-machines
+
 	// Term is 0 until the launcher gets a plan, and then exceeds all terms that it has heard of. Of two launchers of one
 	// place, the one with the lower term ends.
 	Term int64 `json:",omitzero"`
@@ -42,62 +45,75 @@ type State struct {
 	// a launcher that was cut off meanwhile would take that stop for `tributary stop`.
 	StoppedTerm int64 `json:",omitzero"`
 
-	Processes int  // -n
-	Ranks     int  // -n times --bundle
+	Reached    int // the number of brokers' machines whose ports are open to it, and that grant it its place
+	Holds      Holding
+	KnownRun   int64 `json:",omitzero"` // the run that it has met, if that has a job
+	GivesWayTo Rival `json:",omitzero"` // See [side.givesWayTo].
+
+	Recovers   bool          `json:",omitzero"` // It may give up a launch that cannot continue: it has --until-finished, and no private job.
+	Recovered  bool          `json:",omitzero"` // It has done so, and no job has made a step since.
+	Waited     time.Duration `json:",omitzero"` // for absent machines, before it gave up the previous launch
+	RestoreDue bool          `json:",omitzero"` // The jobs have lacked a working store for as long as a restore would cost.
+	Exclusion  Exclusion     `json:",omitzero"` // set once it has acted on the exclusion of a machine
+}
+
+// Files is the part of a [State] that the launcher's keeper writes. It lasts until the launcher's exit.
+type Files struct {
+	Seen    []SeenJob `json:",omitzero"` // See [Met.Jobs].
+	Stock   Stock     `json:",omitzero"`
+	Fetched int64     `json:",omitzero"` // counts the bytes that it has fetched
+}
+
+// Launch is the part of a [State] that lasts from one handshake to the next. Only this package writes it.
+type Launch struct {
 	Fresh     bool `json:",omitzero"`
 	From      bool `json:",omitzero"` // It has --from.
 	HasBackup bool `json:",omitzero"` // The file of --from is on this machine.
 	Locked    bool `json:",omitzero"` // It waits for a lock of its folder, and counts as absent.
-	Reached   int  // the number of brokers' machines whose ports are open to it, and that grant it its place
-	Holds     Holding
+	Replaces  bool `json:",omitzero"` // It is a new machine that has met a launcher of KnownRun, and waits to take part.
 
-	MinMachines int       `json:",omitzero"` // --min-machines
-	KnownRun    int64     `json:",omitzero"` // the run that it has met, if that has a job
-	Replaces    bool      `json:",omitzero"` // It is a new machine that has met a launcher of that run, and waits to take part.
-	Seen        []SeenJob `json:",omitzero"` // See [Met.Jobs].
-	Stock       Stock     `json:",omitzero"`
-	Fetched     int64     `json:",omitzero"` // counts the bytes that it has fetched
-	RestoreDue  bool      `json:",omitzero"` // The jobs have lacked a working store for as long as a restore would cost.
-	Departs     bool      `json:",omitzero"` // It has ended its parts after a signal, and counts as absent. It only serves its files.
-	GivesWayTo  Rival     `json:",omitzero"` // See [side.givesWayTo].
+	Plan     Plan    `json:",omitzero"` // set after the phase Meeting
+	Founders []int64 `json:",omitzero"` // if it has made the plan: Started of the brokers' launchers at that time
+	Listens  bool    `json:",omitzero"` // Its broker accepts connections.
+	Opens    bool    `json:",omitzero"` // It has begun to restore and resume the jobs.
+	Job      string  `json:",omitzero"` // the scripts' job; set once scripts may start
 
-	Plan       Plan          `json:",omitzero"`      // set after the phase Meeting
-	Founders   []int64       `json:",omitzero"`      // if it has made the plan: Started of the brokers' launchers at that time
-	Listens    bool          `json:",omitzero"`      // Its broker accepts connections.
-	Opens      bool          `json:",omitzero"`      // It has begun to restore and resume the jobs.
-	Job        string        `json:",omitzero"`      // the scripts' job; set once scripts may start
-	Succeeded  bool          `json:",omitzero"`      // Its scripts have ended well.
-	Failed     bool          `json:",omitzero"`      // Its scripts have ended with an error.
-	Led        []string      `json:",omitzero"`      // the machines that have led; set once this one has
-	Stops      bool          `json:",omitzero"`      // It stops the whole run.
-	Error      string        `json:",omitzero"`      // why the whole run fails
-	Events     []watch.Event `json:",omitzero"`      // the latest events of the jobs, for all consoles
-	LacksParts bool          `json:",omitzero"`      // It has seen that a job waits for checkpoint files that no server offers.
-	Backups    []LocalBackup `json:"Whole,omitzero"` // the local backups on its machine
+	Led       []string `json:",omitzero"` // the machines that have led; set once this one has
+	Succeeded bool     `json:",omitzero"` // Its scripts have ended well.
+	Failed    bool     `json:",omitzero"` // Its scripts have ended with an error.
+	Halt      Halt     `json:",omitzero"` // the halt that has ended its scripts
 
-	Recovers  bool `json:",omitzero"` // It may give up a launch that cannot continue: it has --until-finished, and no private job.
-	Stuck     bool `json:",omitzero"` // It is ready to do so.
-	Recovered bool `json:",omitzero"` // It has done so, and no job has made a step since.
-	Advanced  bool `json:",omitzero"` // It has seen a job make a step in this launch.
+	Stuck       bool   `json:",omitzero"` // It is ready to give up the launch.
+	Stops       bool   `json:",omitzero"` // It stops the whole run.
+	Error       string `json:",omitzero"` // why the whole run fails
+	Interrupted bool   `json:",omitzero"` // The run stops because of a signal to some launcher.
 
-	BacksUp bool          `json:",omitzero"` // It writes local backups, or waits for its turn.
-	Setback Setback       `json:",omitzero"` // set with LacksParts, if the present machines can restore the jobs
-	Waited  time.Duration `json:",omitzero"` // for absent machines, before it gave up the previous launch
+	Notice  bool `json:",omitzero"` // It got a signal, so its disk may be gone soon. The phase Leaving means the same.
+	Copied  bool `json:",omitzero"` // It waits no longer for copies of its checkpoint files.
+	Departs bool `json:",omitzero"` // It has ended its parts after a signal, and counts as absent. It only serves its files.
 
-	Halt      Halt      `json:",omitzero"` // the halt that has ended its scripts
-	Exclusion Exclusion `json:",omitzero"` // set once it has acted on the exclusion of this launch
+	End        End   `json:",omitzero"` // how the jobs have ended; set in the phase Closing, like the next fields
+	ClosedTerm int64 `json:"-"`         // the highest term at that time, if signals have stopped the jobs
+	Resumes    bool  `json:"-"`         // It will return to the handshake.
+}
 
+// Progress is the part of a [State] that a launcher writes while it looks after the jobs: first as the one that opens
+// them, and then as their monitor.
+type Progress struct {
 	Told    []string           `json:",omitzero"` // what it has said about the restore, for all consoles
 	Refused []localrun.Request `json:",omitzero"` // the requests to go back that it has refused, which their machines withdraw
 	Wants   LocalBackup        `json:",omitzero"` // It restores the jobs, and waits until the machine that has this file has unpacked it.
 
-	Notice bool `json:",omitzero"` // It got a signal, so its disk may be gone soon. The phase Leaving means the same.
-	Copied bool `json:",omitzero"` // It waits no longer for copies of its checkpoint files.
+	Events     []watch.Event `json:",omitzero"` // the latest events of the jobs, for all consoles
+	LacksParts bool          `json:",omitzero"` // It has seen that a job waits for checkpoint files that no server offers.
+	Setback    Setback       `json:",omitzero"` // set with LacksParts, if the present machines can restore the jobs
+	Advanced   bool          `json:",omitzero"` // It has seen a job make a step in this launch.
+}
 
-	Interrupted bool  `json:",omitzero"` // The run stops because of a signal to some launcher.
-	End         End   `json:",omitzero"` // how the jobs have ended; set in the phase Closing, like the next fields
-	ClosedTerm  int64 `json:"-"`         // the highest term at that time, if signals have stopped the jobs
-	Resumes     bool  `json:"-"`         // It will return to the handshake.
+// Shelf is the part of a [State] that the writer of the machine's local backups owns.
+type Shelf struct {
+	Backups []LocalBackup `json:"Whole,omitzero"`
+	BacksUp bool          `json:",omitzero"` // It writes local backups, or waits for its turn.
 }
 
 // LocalBackup describes the file in which a machine keeps all parts of one checkpoint of a job.

@@ -156,7 +156,8 @@ func (w *world) start(list List, place int) *launcher {
 	cfg.Machine = Machine{List: slices.Clone(list), Place: place}
 	cfg.Notes = map[int]Note{place: w.notes[w.folder(cfg.Machine)]}
 	l := &launcher{host: list[place], began: w.now}
-	l.agreement = newAgreement(cfg, State{Started: int64(w.now + w.skews[l.host]), Processes: 1, Ranks: 1, MinMachines: w.least, Locked: true})
+	l.agreement = newAgreement(cfg, State{Process: Process{Started: int64(w.now + w.skews[l.host]), Processes: 1, Ranks: 1, MinMachines: w.least},
+		Launch: Launch{Locked: true}})
 	w.launchers = append(w.launchers, l)
 	w.log("%s starts with %v", l.host, list)
 	return l
@@ -194,11 +195,11 @@ func (w *world) signal(l *launcher) {
 	l.signalled = true
 	l.signalledAt = w.now
 	if l.own.Stays() && l.status.Duty == Work {
-		l.update(func(s *State) { s.Phase = Leaving })
+		l.update(Leaves().Apply)
 	} else if l.own.In(Meeting, Starting) {
 		w.end(l)
 	} else {
-		l.update(func(s *State) { s.Notice = true })
+		l.update(Noticed().Apply)
 	}
 }
 
@@ -388,7 +389,7 @@ func (w *world) obey(l *launcher) {
 	case duty == Exit, duty == HandOver && w.hasCopies(l), duty == Return && l.signalled:
 		w.end(l)
 	case duty == Copy && w.hasCopies(l):
-		l.update(func(s *State) { s.Copied = true })
+		l.update(CopiesEnded().Apply)
 	case duty == HandOver, duty == Copy:
 	case duty == Return:
 		w.log("%s returns from phase %s", l.host, l.own.Phase)
@@ -413,7 +414,7 @@ func (w *world) work(l *launcher) {
 	switch phase := l.own.Phase; {
 	case phase == Starting && w.now < l.admittedAt+w.startTime:
 	case phase == Starting:
-		l.update(func(s *State) { s.Phase = Ready })
+		l.update(PartsStarted().Apply)
 	case phase == Ready && l.view.Any(func(s State) bool { return s.Job != "" }):
 		l.update(func(s *State) { s.Phase, s.Job = Training, "fit" })
 	case phase == Ready && opener == l.cfg.Place && awaited == nil:
@@ -422,7 +423,7 @@ func (w *world) work(l *launcher) {
 			l.update(func(s *State) { s.Opens, s.Job, s.KnownRun = true, "fit", s.Plan.Run })
 		}
 	case phase == Training && w.jobOf(l).end != "":
-		l.update(func(s *State) { s.Phase, s.Succeeded = Serving, true })
+		l.update(ScriptsEnded(Outcome{}).Apply)
 	}
 }
 

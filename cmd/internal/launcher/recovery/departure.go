@@ -47,7 +47,7 @@ func (d *Departure) CopyOnNotice(signalled context.Context) (stop func()) {
 		case <-ctx.Done():
 			return
 		}
-		d.m.Peers.Update(func(s *machines.State) { s.Notice = true })
+		d.m.Peers.Tell(machines.Noticed())
 		for ok := true; ok; ok = admin.Sleep(ctx, 4*retryEvery) {
 			d.setDeparting(d.mayLoseFiles())
 		}
@@ -68,7 +68,7 @@ func (d *Departure) AwaitLastDuty() machines.Status {
 		if err := d.awaitCopies(); err != nil {
 			d.warnToKeepFolder(err)
 		}
-		d.m.Peers.Update(func(s *machines.State) { s.Copied = true })
+		d.m.Peers.Tell(machines.CopiesEnded())
 	}
 }
 

@@ -76,7 +76,7 @@ func (k *Keeper) refresh() {
 		stock = k.stock.read(s)
 	}
 	if !reflect.DeepEqual(stock, own.Stock) {
-		k.m.Peers.Update(func(s *machines.State) { s.Stock = stock })
+		k.m.Peers.Tell(machines.FilesChanged(func(files *machines.Files) { files.Stock = stock }))
 	}
 	switch {
 	case own.Job != "":
@@ -110,7 +110,7 @@ func (k *Keeper) record(met machines.Met) {
 		return
 	}
 	k.met = met
-	k.m.Peers.Update(func(s *machines.State) { s.Seen = met.Jobs })
+	k.m.Peers.Tell(machines.FilesChanged(func(files *machines.Files) { files.Seen = met.Jobs }))
 	if err := k.m.Folder.WriteMet(met); err != nil && !k.warned {
 		k.warned = true
 		k.m.Say("warning: this machine cannot record that it has met the run: %v", err)

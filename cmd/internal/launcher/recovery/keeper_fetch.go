@@ -85,7 +85,7 @@ func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
 	ctx, done := machines.Until(ctx, f.m.Peers, func(s machines.Status) error {
 		if time.Since(told) >= time.Second { // Launchers with a signal wait only while they see progress.
 			told = time.Now()
-			f.m.Peers.Update(func(s *machines.State) { s.Fetched = f.bytes.Load() })
+			f.tellFetched()
 		}
 		own := s.View[f.m.Place]
 		serverTakesOver := own.Phase != machines.Meeting && !slices.ContainsFunc(s.Launchers(), machines.State.HasNotice)
@@ -101,7 +101,7 @@ func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
 	case ctx.Err() != nil:
 	case err == nil:
 		f.failures = 0
-		f.m.Peers.Update(func(s *machines.State) { s.Fetched = f.bytes.Load() })
+		f.tellFetched()
 	case f.failures > 1 || errors.Is(err, syscall.ENOSPC): // The first failures are usually those of a machine that has just left.
 		f.m.Say("warning: this machine cannot fetch the checkpoint of job %q from %s: %v", x.Job.Name, x.From, err)
 		pause = backupRetry
@@ -109,6 +109,10 @@ func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
 		f.failures++
 	}
 	f.paused[pauseKey(x)] = time.Now().Add(pause)
+}
+
+func (f *fetcher) tellFetched() {
+	f.m.Peers.Tell(machines.FilesChanged(func(files *machines.Files) { files.Fetched = f.bytes.Load() }))
 }
 
 func (f *fetcher) fetch(ctx context.Context, x machines.Fetch) error {
@@ -301,11 +305,6 @@ func (f *fetcher) announceFolder() error {
 	if err != nil {
 		return err
 	}
-	holds := f.m.Folder.Holding(notes)
-	f.m.Peers.Update(func(s *machines.State) {
-		if s.Phase == machines.Meeting {
-			s.Holds = holds
-		}
-	})
+	f.m.Peers.Tell(machines.FolderChanged(f.m.Folder.Holding(notes)))
 	return nil
 }

@@ -71,7 +71,7 @@ func TestSharedFolderTakesNoFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		waiting := machines.State{Phase: machines.Meeting, KnownRun: 5}
+		waiting := machines.State{Phase: machines.Meeting, Process: machines.Process{KnownRun: 5}}
 		if got := (&stockReader{m: m}).read(machines.Status{View: machines.View{waiting, waiting}, Accepted: true}); got.Takes != want {
 			t.Errorf("a folder with %d of 2 places takes files: %v", notes, got.Takes)
 		}
@@ -80,7 +80,7 @@ func TestSharedFolderTakesNoFiles(t *testing.T) {
 
 func TestStatusSaysHowManyMachinesANewStoreNeeds(t *testing.T) {
 	for least, want := range map[int]string{0: "a new one needs all machines", 3: "a new one needs 3 machines, with 2 of the first 3"} {
-		empty := machines.State{Phase: machines.Meeting, MinMachines: least}
+		empty := machines.State{Phase: machines.Meeting, Process: machines.Process{MinMachines: least}}
 		s := machines.Status{View: machines.View{empty, empty, {}, {}}, Hosts: machines.List{"a", "b", "c", "d"}}
 		if got := waitForBrokers(s).Text; !strings.HasSuffix(got, want) {
 			t.Errorf("--min-machines %d: got %q", least, got)

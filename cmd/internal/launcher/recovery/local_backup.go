@@ -87,12 +87,12 @@ func (k *LocalBackups) announce(name string, b machines.LocalBackup) {
 }
 
 func (m Machine) announceBackup(name string, b machines.LocalBackup) {
-	m.Peers.Update(func(s *machines.State) {
+	m.Peers.Tell(machines.ShelfChanged(func(s *machines.Shelf) {
 		s.Backups = slices.DeleteFunc(slices.Clone(s.Backups), func(old machines.LocalBackup) bool { return old.Job == name })
 		if b.Job != "" {
 			s.Backups = append(s.Backups, b)
 		}
-	})
+	}))
 }
 
 // UnpackOnRequest gives the server the parts of a local backup whenever a [Restorer] wants them, until ctx ends.

@@ -31,8 +31,8 @@ func (k *LocalBackups) Run(ctx context.Context, c Cluster) {
 // inTurn calls write after the machines at earlier places have written their backups, so that training keeps most of the
 // links.
 func (k *LocalBackups) inTurn(ctx context.Context, write func()) {
-	k.m.Peers.Update(func(s *machines.State) { s.BacksUp = true })
-	defer k.m.Peers.Update(func(s *machines.State) { s.BacksUp = false })
+	k.m.Peers.Tell(machines.ShelfChanged(func(s *machines.Shelf) { s.BacksUp = true }))
+	defer k.m.Peers.Tell(machines.ShelfChanged(func(s *machines.Shelf) { s.BacksUp = false }))
 	waiting, cancel := context.WithTimeout(ctx, turnPatience)
 	defer cancel()
 	admin.Sleep(waiting, 2*retryEvery) // The others may be due at the same moment.

@@ -66,7 +66,7 @@ func (o *Monitor) askAll(ctx context.Context, c Cluster, observe Observer) {
 		return
 	}
 	if own := o.m.state(); len(recs) > 0 && own.KnownRun != own.Plan.Run {
-		o.m.Peers.Update(func(s *machines.State) { s.KnownRun = s.Plan.Run })
+		o.m.Peers.Tell(machines.JobFound())
 	}
 	for _, rec := range recs {
 		observe(ctx, rec, o.ask(ctx, c, rec))
@@ -131,7 +131,7 @@ func (c Cluster) waitsForParts(ctx context.Context, rec *job.Record, s *watch.St
 func (o *Monitor) noteAdvance(was, is *watch.Status) {
 	advanced := is.Step > is.Checkpoint || was != nil && was.State == watch.Running && is.Step > was.Step
 	if advanced && is.State == watch.Running && !o.lacks[is.Job] && !o.m.state().Advanced {
-		o.m.Peers.Update(func(s *machines.State) { s.Advanced = true })
+		o.m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.Advanced = true }))
 	}
 }
 
@@ -153,7 +153,7 @@ func (o *Monitor) notePrivateJobs() {
 		}
 		o.labels[name] = info.ModTime()
 		if rec.Spec.IsPrivate() {
-			o.m.Peers.Update(func(s *machines.State) { s.Recovers = false })
+			o.m.Peers.Tell(machines.PrivateJobFound())
 		}
 	}
 }

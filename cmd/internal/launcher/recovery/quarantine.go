@@ -97,26 +97,15 @@ func (q *Quarantine) resume(ctx context.Context, c Cluster, name string) bool {
 	}
 	if err != nil && working.Err() == nil {
 		q.m.Say("warning: job %q is not resumed on the other machines: %v", name, err)
-		q.m.Peers.Update(func(s *machines.State) { s.Stops = true })
+		q.m.Peers.Tell(machines.StopsRun(nil))
 	}
 	return err == nil
 }
 
-// adopt publishes an exclusion and its effect on this launcher in one change, so that no other sees all scripts ended. It
-// reports whether the launcher has waited for it.
+// adopt publishes an exclusion, and reports whether the launcher has waited for it.
 func (q *Quarantine) adopt(e machines.Exclusion, v machines.View) (waited bool) {
 	waited = v[q.m.Place].AwaitsResume()
-	q.m.Peers.Update(func(s *machines.State) {
-		s.Exclusion = e
-		if !waited {
-			return
-		}
-		s.Halt = machines.Halt{}
-		s.Succeeded, s.Failed = false, false
-		if !e.Excludes(*s) {
-			s.Phase = machines.Training
-		}
-	})
+	q.m.Peers.Tell(machines.Excluded(e))
 	if q.onTrial = v.Any(e.Excludes); q.onTrial {
 		q.m.Say("only %s has computed a gradient that is not finite, in step %d, so job %q resumes from its checkpoint on the other machines",
 			e.Host, e.Step, e.Job)

@@ -33,7 +33,7 @@ const retryEvery = 50 * time.Millisecond
 // Peers connects a launcher to the others; see [machines.Peers].
 type Peers interface {
 	machines.Watcher
-	Update(change func(*machines.State))
+	Tell(machines.Event)
 }
 
 // Machine is one machine of a list.
@@ -65,10 +65,7 @@ func (m Machine) servers() (names []string) {
 // restore would cost.
 func (m Machine) shareLack(lacks bool, setback machines.Setback) {
 	if own := m.state(); own.LacksParts != lacks || own.Setback != setback {
-		m.Peers.Update(func(s *machines.State) {
-			s.LacksParts = lacks
-			s.Setback = setback
-		})
+		m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.LacksParts, p.Setback = lacks, setback }))
 	}
 }
 

@@ -65,7 +65,7 @@ func (r Requests) ApplyAll(ctx context.Context, m Machine) error {
 	})
 	if lost := new(lostPartsError); errors.As(err, &lost) { // An older request must not take its place at the next start.
 		refused := slices.DeleteFunc(all, func(q localrun.Request) bool { return q.Job != lost.request.Job })
-		m.Peers.Update(func(s *machines.State) { s.Refused = refused })
+		m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.Refused = refused }))
 	}
 	return err
 }

@@ -226,7 +226,7 @@ func (r *Restorer) restoreJob(ctx context.Context, planned *admin.Restoration, k
 // tell prints a line on this console now, and on the others when the jobs are open.
 func (r *Restorer) tell(line string) {
 	r.m.Say("%s", line)
-	r.m.Peers.Update(func(s *machines.State) { s.Told = append(slices.Clone(s.Told), line) })
+	r.m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.Told = append(slices.Clone(p.Told), line) }))
 }
 
 // unpackLaterBackup has a machine unpack the latest local backup of the job's history, if that is later than what the
@@ -255,8 +255,8 @@ func (r *Restorer) unpackLaterBackup(ctx context.Context, folders *survey, plann
 
 // awaitUnpacked asks the machine that has a local backup to unpack it, and reports whether it has done so.
 func (r *Restorer) awaitUnpacked(ctx context.Context, b machines.LocalBackup) (bool, error) {
-	r.m.Peers.Update(func(s *machines.State) { s.Wants = b })
-	defer r.m.Peers.Update(func(s *machines.State) { s.Wants = machines.LocalBackup{} })
+	r.m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.Wants = b }))
+	defer r.m.Peers.Tell(machines.ProgressChanged(func(p *machines.Progress) { p.Wants = machines.LocalBackup{} }))
 	done, line := b, machines.WaitingLine{Say: r.m.Say}
 	done.Unpacked = true
 	s := machines.Await(ctx, r.m.Peers, func(s machines.Status) bool {

@@ -148,8 +148,8 @@ func (m *machine) start() {
 	r := m.run
 	r.check(errors.Join(os.MkdirAll(m.Folder.Launcher(), 0o755), os.MkdirAll(m.Folder.Server(), 0o755)))
 	m.Update(func(s *machines.State) {
-		*s = machines.State{Phase: machines.Starting, Host: m.Name(), Started: time.Now().UnixNano(), Processes: 1, Recovers: true,
-			Plan: machines.Plan{Size: len(r.list)}, Holds: m.Folder.Holding(nil)}
+		*s = machines.State{Phase: machines.Starting, Launch: machines.Launch{Plan: machines.Plan{Size: len(r.list)}},
+			Process: machines.Process{Host: m.Name(), Started: time.Now().UnixNano(), Processes: 1, Recovers: true, Holds: m.Folder.Holding(nil)}}
 		m.said = nil
 	})
 	name := machines.ServerName(m.Place)
@@ -257,7 +257,9 @@ func (m *machine) Watch() (machines.Status, <-chan struct{}) {
 	return s, r.changed
 }
 
-// Update implements [Peers].
+// Tell implements [Peers].
+func (m *machine) Tell(e machines.Event) { m.Update(e.Apply) }
+
 func (m *machine) Update(change func(*machines.State)) {
 	r := m.run
 	r.mu.Lock()
