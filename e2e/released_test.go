@@ -36,6 +36,9 @@ const released = "../testdata/released"
 // tests train their jobs to the end.
 var alwaysResumed = []string{"84be7ef.tar.gz", "e56e7229.tar.gz"}
 
+// wrongForUnused are the releases that gave a script's unused tensors a gradient of zero.
+var wrongForUnused = []string{"84be7ef.tar.gz", "adb19cc.tar.gz", "b13a6a2.tar.gz", "11711ac.tar.gz", "a10900b.tar.gz"}
+
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
 func TestReleased(t *testing.T) {
@@ -56,7 +59,7 @@ func openReleased(t *testing.T, bin string, resumeAll bool) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".tar.gz"), func(t *testing.T) {
 			t.Parallel()
-			s := &stored{t: t, bin: bin, dir: t.TempDir()}
+			s := &stored{t: t, bin: bin, dir: t.TempDir(), release: filepath.Base(file)}
 			unpack(t, file, s.dir)
 			if !resumeAll && !slices.Contains(alwaysResumed, filepath.Base(file)) {
 				s.reached("finished", s.model(s.serve(s.path("broker")), "finished"), exactly)
@@ -91,6 +94,8 @@ type stored struct {
 	t   *testing.T
 	bin string // folder of the programs
 	dir string
+
+	release string // the name of its archive
 }
 
 func (s stored) on(t *testing.T) *stored { s.t = t; return &s }
@@ -204,6 +209,19 @@ func (s *stored) cluster() {
 		}
 		s.start("resume", "ps", args...).succeeds()
 		s.finish(url, name, numerics[name])
+	}
+	s.namesCorrection(url, "tensors")
+}
+
+// namesCorrection checks that the status of a script's job names the step from which it has today's rule for unused
+// tensors, if and only if the release had another.
+func (s *stored) namesCorrection(url, name string) {
+	var status watch.Status
+	out := s.start("status", "ps", "status", name, "--json", "--nats", url).succeeds()
+	closed(s.t, json.Unmarshal([]byte(out), &status))
+	corrected := status.Numerics == job.CorrectedNumerics && status.NumericsFrom > 0
+	if want := slices.Contains(wrongForUnused, s.release); corrected != want {
+		s.t.Errorf("%s has numerics version %d from step %d; want a correction: %v", name, status.Numerics, status.NumericsFrom, want)
 	}
 }
 

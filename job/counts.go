@@ -15,9 +15,8 @@ func (o *Optimizer) counter(g *Group) string {
 	return ""
 }
 
-// HasCountsBesideClip reports whether optimizer.clip would reach counts that workers push in place of a gradient, were
-// it not for [Record.ClipSkipsCounts]. The clients of federated rounds push changes of parameters, and the servers of
-// a search only store results.
+// HasCountsBesideClip reports whether optimizer.clip must leave out counts that workers push in place of a gradient.
+// The clients of federated rounds push changes of parameters, and the servers of a search only store results.
 func (s *Spec) HasCountsBesideClip() bool {
 	if s.Optimizer.Clip == (optim.ClipSpec{}) || s.IsFederated() || s.IsDecentralized() || s.IsSearch() {
 		return false
@@ -30,14 +29,9 @@ func (s *Spec) HasCountsBesideClip() bool {
 	return false
 }
 
-// NewRuleFor is like [Spec.NewRule], and follows the [Record.ClipSkipsCounts] of the job's record.
-func (s *Spec) NewRuleFor(r *Record) (optim.Rule[float32], error) {
-	return s.newRule(r.ClipSkipsCounts)
-}
-
 // CountWarnings returns one message for each bound of the job that takes counts for gradients.
-func (r *Record) CountWarnings() (all []string) {
-	s, counter := r.Spec, ""
+func (s *Spec) CountWarnings() (all []string) {
+	counter := ""
 	warn := func(field, remedy string) {
 		all = append(all, fmt.Sprintf("%s includes the counts that are pushed for %s in place of a gradient, and they can dominate it: %s", field, counter, remedy))
 	}
@@ -53,9 +47,6 @@ func (r *Record) CountWarnings() (all []string) {
 	}
 	if counter == "" {
 		return nil
-	}
-	if s.HasCountsBesideClip() && !r.ClipSkipsCounts {
-		warn("optimizer.clip", "this job keeps the clipping that it began with, and a new job leaves the counts out")
 	}
 	if s.Aggregate.Clip > 0 {
 		warn("aggregate.clip", "use optimizer.clip, or push the counts divided by a large constant")

@@ -30,6 +30,9 @@ func TestMigrationKeepsTheDerivedID(t *testing.T) {
 		if err != nil || r.Submission != id || r.Defaults != FirstDefaults {
 			t.Fatalf("%s: want the ID %v and the first defaults, got %+v, %v", file, id, r, err)
 		}
+		if r.Corrected != r.Spec.OwnWorkers() || reencoded(t, NewRecord(r.Spec, r.Tensors)).Corrected {
+			t.Errorf("%s: only a stored job of a script has given unused tensors a gradient; corrected: %v", file, r.Corrected)
+		}
 		again := reencoded(t, r)
 		if again.Format = r.Format; !reflect.DeepEqual(again, r) {
 			t.Errorf("%s: a second migration makes %+v of %+v", file, again, r)

@@ -20,7 +20,7 @@ with the mean over the tensor. Workers choose experts by score plus bias, and we
 			"Workers push the loads of the experts in place of a gradient; the optimizer is for a group of its own.",
 			"Loads within a millionth of the mean count as equal to it, so that the rounding of means over ranks does not move balanced experts.",
 			"The mean over ranks is weighed like any gradient. It is in proportion to the loads of the whole batch if all ranks weigh the same per token.",
-			"optimizer.clip neither bounds the loads nor counts them in a norm, except in jobs that 0.6.0 or an earlier release submitted. The group's own clip, aggregate.clip and privacy.clip include them, with a warning.",
+			"optimizer.clip neither bounds the loads nor counts them in a norm. The group's own clip, aggregate.clip and privacy.clip include them, with a warning.",
 			"lr is the paper's update rate, and may have a schedule.",
 		},
 		Hypers: []Hyper{

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,7 +27,7 @@ func firstMove(t *testing.T, r *job.Record) (move float64, warnings []string) {
 	in.G[optim.Grad][loads.Offset] = 2000
 	runner := optim.NewRunner(p.Rule, p.Layout, make([]float32, p.Layout.P), optim.RunnerOptions{Shards: 3})
 	runner.Step(in)
-	if r.ClipSkipsCounts && runner.Params()[loads.Offset] >= 0 {
+	if runner.Params()[loads.Offset] >= 0 {
 		t.Error("the bias of the busiest expert does not fall")
 	}
 	return math.Abs(float64(runner.Params()[0])), p.RuleWarnings()
@@ -40,22 +41,33 @@ func TestClippingLeavesCountsOutOfNewJobs(t *testing.T) {
 	}
 }
 
-func TestStoredJobsKeepClippingCounts(t *testing.T) {
+// A job that release 0.6.0 stored clipped the counts. It continues without that, under another numerics version.
+func TestStoredJobsStopClippingCounts(t *testing.T) {
 	fresh := job.NewRecord(network(t, balanced+"{norm: 1}}"), nil)
-	stored := *fresh
-	stored.ClipSkipsCounts = false // as release 0.6.0 submitted it
-	if move, warnings := firstMove(t, &stored); move > 0.001 || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "optimizer.clip includes") {
-		t.Errorf("the weight moves by %v, want the clipped step; warnings: %q", move, warnings)
-	}
-	if !fresh.Same(&stored) {
-		t.Error("the same script no longer resumes its stored job")
+	for stored, numerics := range map[string]int{
+		`"format":10`:                          job.CorrectedNumerics,
+		`"format":11,"clip_skips_counts":true`: fresh.Numerics,
+	} {
+		text, _ := fresh.Encode()
+		text = regexp.MustCompile(`"format":\d+`).ReplaceAll(text, []byte(stored+`,"skips_unused":true`))
+		r, err := job.DecodeRecord(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if move, warnings := firstMove(t, r); move != 0.5 || warnings != nil || !fresh.Same(r) {
+			t.Errorf("%s: the weight moves by %v, want 0.5; warnings: %q; the same job: %v", stored, move, warnings, fresh.Same(r))
+		}
+		text, _ = r.Encode() // as servers pass it on
+		if p, err := (Compiler{}).Compile(text); err != nil || p.Numerics != numerics {
+			t.Errorf("%s: want numerics version %d, got %+v, %v", stored, numerics, p, err)
+		}
 	}
 }
 
 func TestOtherBoundsWarnOfCounts(t *testing.T) {
 	s := network(t, `{rule: sgd, groups: [{match: [head.bias], rule: moe_bias, clip: {norm: 1}}]}`)
 	s.Aggregate.Clip = 1
-	got := job.NewRecord(s, nil).CountWarnings()
+	got := s.CountWarnings()
 	if len(got) != 2 || !strings.HasPrefix(got[0], "optimizer.groups[0].clip") || !strings.HasPrefix(got[1], "aggregate.clip") {
 		t.Errorf("the warnings are %q", got)
 	}

@@ -445,7 +445,7 @@ func (p *Pipeline) reproducible() []string {
 	if s.CanRoundAggregate() {
 		sum += fmt.Sprintf(", round_aggregate (%t)", s.RoundAggregate)
 	}
-	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on %s, batch, seed and chunk length (%d)", s.Numerics(), sum, p.Layout.ChunkLen),
+	return append(why, fmt.Sprintf("server side, numerics version %d; the bits depend on %s, batch, seed and chunk length (%d)", p.Numerics, sum, p.Layout.ChunkLen),
 		p.workerConditions())
 }
 

@@ -1,4 +1,4 @@
-"""A study resumes with other sites, other limits and more rounds, and keeps the behaviour with which it began."""
+"""A study resumes with other sites, other limits and more rounds."""
 
 import json
 import pathlib
@@ -233,9 +233,19 @@ class Resumed(InFolder):
     def test_studies_of_release_0_7(self):
         shutil.unpack_archive(released_study.ARCHIVE)
         finished = released_study.run("finished")
-        self.assertEqual(released_study.run("stopped").digest, finished.digest)
-        self.assertNotEqual(released_study.run("new").digest, finished.digest)
-        self.assertEqual(len(released_study.run("stopped", rounds=5).rounds), 5)
+        self.assertNotEqual(finished.arrays[0][0], np.float32(0.207))
+        before = np.frombuffer(pathlib.Path("stopped/model.safetensors").read_bytes()[-8:], np.float32)
+        random.seed(5)
+        with self.assertLogs("tributary") as logs:
+            corrected = released_study.run("stopped")
+            self.assertEqual(len(released_study.run("stopped", rounds=5).rounds), 5)
+        self.assertEqual(sum("today's rules from round 3 on" in line for line in logs.output), 1, logs.output)
+        self.assertRegex(ps("status", "stopped"), "numerics +version 7 since round 2")
+        # The model is exactly the aggregate, and rounds 3 and 4 have drawn from the script's generator.
+        script = random.Random(5)
+        self.assertEqual(corrected.arrays[0][0], np.float32(0.207))
+        self.assertEqual(corrected.arrays[0][1], before[1] + script.randrange(1000) + script.randrange(1000))
+        self.assertNotIn("numerics", ps("status", "finished"))
         with self.assertRaisesRegex(tributary.Invalid, "cannot get more rounds, because it has finished under release 0.7.0"):
             released_study.run("finished", rounds=5)
         further = study(dir="further", rounds=1, model={"init": "finished/model.safetensors"})

@@ -42,7 +42,7 @@ type call struct {
 	Lane    *lanePlace      `json:"lane,omitempty"`    // fit, evaluate; nil if the parameters are at the start of region 0
 	Result  *watch.Round    `json:"result,omitempty"`  // round
 	Tensors []layout.Tensor `json:"tensors,omitempty"` // check
-	// Generators has the files of the script's random generators, in the calls of the server's code; see [studyRules].
+	// Generators has the files of the script's random generators, in the calls of the server's code.
 	Generators *statePaths `json:"generators,omitempty"`
 	// NodeState is set for the method "fit" of a node on a cluster.
 	NodeState *statePlace `json:"node_state,omitempty"`

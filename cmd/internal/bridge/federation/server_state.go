@@ -9,11 +9,10 @@ import (
 // serverState manages the files of what the hooks and the central evaluation of a simulation share: server_state(), and
 // the script's random generators. The parent keeps both in its memory, and writes them in the last call of a round.
 type serverState struct {
-	dir                string
+	run                *study
 	values, generators serverFiles
 	states             *simulatedStates // It syncs and prunes their folders along with those of the clients.
 	hooks              bool             // whether the run has hooks
-	rules              studyRules
 }
 
 // serverFiles holds one part of a [serverState].
@@ -22,17 +21,18 @@ type serverFiles struct {
 	first  string // the file from which the run resumes, if any
 }
 
-func newServerState(run string, states *simulatedStates, hooks bool, rules studyRules) *serverState {
-	in := func(name string) serverFiles { return serverFiles{folder: stateFolder(filepath.Join(run, name))} }
-	return &serverState{dir: run, values: in("server"), generators: in("generators"), states: states, hooks: hooks, rules: rules}
+// newServerState returns the state of the run, whose folder has the given absolute path.
+func newServerState(run *study, absolute string, states *simulatedStates, hooks bool) *serverState {
+	in := func(name string) serverFiles { return serverFiles{folder: stateFolder(filepath.Join(absolute, name))} }
+	return &serverState{run: run, values: in("server"), generators: in("generators"), states: states, hooks: hooks}
 }
 
 // Rewind implements [federated.SiteStates] for the server's state and the clients' states.
 func (s *serverState) Rewind(round uint64) error {
-	err := errors.Join(s.states.Rewind(round), s.values.rewind(round), s.generators.rewind(round))
+	err := errors.Join(s.run.migrate(round), s.states.Rewind(round), s.values.rewind(round), s.generators.rewind(round))
 	if err == nil && s.hooks && round > 0 && s.values.first == "" {
 		s.states.warn(fmt.Sprintf("the run in %s resumes after round %d, and what its hooks have kept in variables is not restored: "+
-			"if they keep anything between rounds, put it into tributary.server_state()", s.dir, round))
+			"if they keep anything between rounds, put it into tributary.server_state()", s.run.dir, round))
 	}
 	return err
 }
@@ -44,10 +44,7 @@ func (s *serverState) Save(round uint64, saveRun func() error) error {
 
 // addPaths gives a call its files. last says whether the call ends its round.
 func (s *serverState) addPaths(c *call, last bool) {
-	c.State = s.values.paths(last)
-	if s.rules.ScriptGenerators {
-		c.Generators = s.generators.paths(last)
-	}
+	c.State, c.Generators = s.values.paths(last), s.generators.paths(last)
 }
 
 // commit keeps the files that the parent has written at the end of a round.

@@ -149,8 +149,7 @@ func (p *parent) runSimulation(ctx context.Context, custom federated.Custom, s *
 		return "", err
 	}
 	states := newSimulatedStates(absolute, p.Conn.Warn)
-	p.serverState = newServerState(absolute, states, custom.Hooks.Configure != nil || custom.Hooks.Aggregate != nil || custom.Hooks.AfterRound != nil, s.rules)
-	custom.ExactAggregate = s.rules.ExactAggregate
+	p.serverState = newServerState(s, absolute, states, custom.Hooks.Configure != nil || custom.Hooks.Aggregate != nil || custom.Hooks.AfterRound != nil)
 	custom.States = p.serverState
 	if p.endsRound = "round"; custom.Hooks.AfterRound != nil {
 		p.endsRound = "after_round"

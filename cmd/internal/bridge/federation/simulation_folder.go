@@ -50,8 +50,12 @@ func checkResumable(dir string, c *federated.Custom) error {
 	if err != nil {
 		return fmt.Errorf("%s is damaged, so choose another dir=: %w", path, err)
 	}
+	rules, err := rundir.ReadStudyRules(dir)
+	if err != nil {
+		return err
+	}
 	was := job.NewRecord(stored, nil)
-	if beganWithFormerRules(dir) {
+	if rules.BeganWithFormer() {
 		was.Defaults = job.FixedDefaults
 	}
 	*spec = *c.Record.WithFormerDefaults(was).Spec

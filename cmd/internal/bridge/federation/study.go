@@ -2,47 +2,25 @@ package federation
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
-
-// studyFile holds the [studyRules] in the folder of a run of simulate or run_server.
-const studyFile = "study.json"
-
-const studyFormat = 1
-
-// studyRules fixes, for the life of a run, the behaviour in which releases differ. A run that release 0.7.0 has begun
-// lacks the file, and has the zero value.
-type studyRules struct {
-	Format         int  `json:"format"`
-	ExactAggregate bool `json:"exact_aggregate"` // see [federated.Custom.ExactAggregate]
-	// ScriptGenerators makes the hooks and the central evaluation draw from the script's random generators.
-	ScriptGenerators bool `json:"script_generators"`
-}
 
 // study is the locked folder of a run of simulate or run_server.
 type study struct {
 	dir     string
 	spec    *job.Spec // the job as the script describes it now
 	resumes bool      // The folder had a run before.
-	rules   studyRules
 	warn    func(string)
 }
 
 func (s *study) path(name string) string { return filepath.Join(s.dir, name) }
-
-// beganWithFormerRules reports whether release 0.7.0 or an earlier one has begun the run in dir.
-func beganWithFormerRules(dir string) bool { return !rundir.Exists(filepath.Join(dir, studyFile)) }
 
 // hasBegun reports whether the run has a state or a result.
 func (s *study) hasBegun() bool {
@@ -54,25 +32,25 @@ func (s *study) isComplete() bool {
 	return s.resumes && hasFinished(s.dir) && s.spec.StepCount() <= rundir.ReadSummary(s.dir).Steps
 }
 
-// open reads the rules of the run. It records them, the job and the hooks if the run has not begun.
+// open records the rules, the job and the hooks if the run has not begun, and otherwise compares the hooks.
 func (s *study) open(hooks rundir.Hooks) error {
 	if !s.hasBegun() {
-		s.rules = studyRules{Format: studyFormat, ExactAggregate: true, ScriptGenerators: true}
-		return cmp.Or(rundir.SaveJob(s.dir, s.spec), rundir.NoteHooks(s.dir, hooks), rundir.SaveJSON(s.path(studyFile), s.rules))
+		return cmp.Or(rundir.SaveJob(s.dir, s.spec), rundir.NoteHooks(s.dir, hooks), rundir.SaveStudyRules(s.dir, 0))
 	}
 	s.compareHooks(hooks)
-	text, err := os.ReadFile(s.path(studyFile))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case json.Unmarshal(text, &s.rules) != nil || s.rules.Format < 1:
-		return attach.ErrUsage.Errorf("%s is damaged: restore it from a copy, or choose another dir=", s.path(studyFile))
-	case s.rules.Format > studyFormat:
-		return fmt.Errorf("%s was written by a newer version: upgrade tributary", s.path(studyFile))
-	}
 	return nil
+}
+
+// migrate records and says it if the run continues after the given round with other rules than it began with.
+func (s *study) migrate(round uint64) error {
+	if rules, err := rundir.ReadStudyRules(s.dir); err != nil || rules.Format > 0 {
+		return err
+	}
+	if round > 0 {
+		s.warn(fmt.Sprintf("the run in %s began under release 0.7.0 or earlier, and has today's rules from round %d on: "+
+			"clients' seeds do not disturb the hooks, and FedAvg's model is exactly what aggregate returns", s.dir, round+1))
+	}
+	return rundir.SaveStudyRules(s.dir, round)
 }
 
 // compareHooks warns if the run has begun with other hooks. A script needs none to fetch a result.

@@ -117,10 +117,7 @@ func (l *loop) pushGradient(ctx context.Context, q *pushRequest) error {
 		grad := l.takeGradient(q.Rank)
 		c.Grad, c.Packed = grad.Float32s(), grad
 		l.pushed = append(l.pushed, grad)
-		c.Rates, c.Overrides = q.Rates, q.Overrides
-		if l.record.SkipsUnused {
-			c.Unused = q.Unused
-		}
+		c.Rates, c.Overrides, c.Unused = q.Rates, q.Overrides, q.Unused
 		l.estimates.estimated(&c)
 		if q.NoLoss && c.Weights == nil { // An estimate brings its own loss.
 			l.WarnOfMissingLoss(l.pipe.Spec, q.Rank, "pass it as opt.step(loss=loss), as record(loss=loss) before the step, or as session.push(…, loss=loss)")

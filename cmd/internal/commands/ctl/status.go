@@ -241,9 +241,7 @@ func printRecovery(w io.Writer, s *watch.Status, words statusWords) {
 	if s.ShardMoves > 0 {
 		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of %ss between workers\n", s.ShardMoves, s.RankMoves, words.rank)
 	}
-	if s.NumericsFrom > 0 {
-		fmt.Fprintf(w, "numerics\tversion %d since %s %d; the result is not bitwise identical to a run with one version\n", s.Numerics, words.step, s.NumericsFrom)
-	}
+	printNumerics(w, s, words.step)
 	if s.EFResets > 0 {
 		fmt.Fprintf(w, "ef_resets\t%d: each time, a rank lost its error-feedback residual and restarted it at zero\n", s.EFResets)
 	}
@@ -353,4 +351,11 @@ func withoutServers(names []string) string {
 		return ""
 	}
 	return ", not counting " + watch.List(names)
+}
+
+// printNumerics prints from which step or round the job computes differently, if an earlier release has begun it.
+func printNumerics(w io.Writer, s *watch.Status, unit string) {
+	if s.NumericsFrom > 0 {
+		fmt.Fprintf(w, "numerics\tversion %d since %s %d; the result is not bitwise identical to a run with one version\n", s.Numerics, unit, s.NumericsFrom)
+	}
 }

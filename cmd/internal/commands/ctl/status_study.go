@@ -16,6 +16,7 @@ import (
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -56,6 +57,9 @@ func readStudy(dir string) (studyStatus, error) {
 		defer rounds.Close()
 		s.Step = rundir.ReadLastLine(rounds).Round
 	}
+	if rules, _ := rundir.ReadStudyRules(dir); rules.CorrectedAfter > 0 { // The script reports a damaged file.
+		s.Numerics, s.NumericsFrom = job.CorrectedNumerics, rules.CorrectedAfter
+	}
 	file, _ := os.ReadFile(filepath.Join(dir, rundir.SiteStatusFile)) // A simulation has no sites.
 	sites := rundir.ParseSiteStatus(file, s.State == watch.Running)
 	s.WaitingFor = sites.Wait(time.Now())
@@ -77,6 +81,7 @@ func (c *StatusCmd) printStudy(out io.Writer) error {
 		fmt.Fprintf(w, "\t%s\n", rundir.ResumeScript)
 	}
 	c.verdict(w, &s.Status, nil)
+	printNumerics(w, &s.Status, "round")
 	for _, x := range s.Sites {
 		text := "no round yet"
 		if x.LastRound > 0 {

@@ -140,7 +140,7 @@ func MeasuresLine(all []measure.Value, of string) string {
 // SaveSummary writes the run's summary to path. s is the job's final status, and took is the run's duration.
 func (o *Model) SaveSummary(path string, s *watch.Status, took time.Duration) error {
 	return rundir.SaveJSON(path, rundir.Summary{
-		Job: s.Job, State: s.State, Step: o.Step, Steps: s.Steps, Timeline: o.Timeline, Numerics: o.Pipeline.Spec.Numerics(),
+		Job: s.Job, State: s.State, Step: o.Step, Steps: s.Steps, Timeline: o.Timeline, Numerics: o.Pipeline.Numerics,
 		Digest: o.Digest(), Measures: o.Measures, Baseline: o.Baseline,
 		Seconds: took.Seconds(), Parameters: o.Pipeline.Layout.P, Seed: o.Pipeline.Spec.Seed, Privacy: o.Privacy, Consensus: s.Consensus,
 	})
