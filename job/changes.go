@@ -2,7 +2,6 @@ package job
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -76,12 +75,6 @@ func (c Change) String() string {
 		return fmt.Sprintf("%.40s", b)
 	}
 	return fmt.Sprintf("%s from %s to %s", c.Path(), text(c.from), text(c.to))
-}
-
-// Assignment returns the value for --set that makes the change. A field that is left out has the value 0.
-func (c Change) Assignment() string {
-	b, _ := json.Marshal(cmp.Or[any](c.to, 0)) // It was decoded from JSON.
-	return c.Path() + "=" + strings.Trim(string(b), `"`)
 }
 
 // Reversed returns the change that undoes c.
