@@ -1,12 +1,15 @@
 package checkpoint
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
+	"slices"
 
 	"tributary/layout"
 )
@@ -151,4 +154,37 @@ func decodeTensor(head map[string]json.RawMessage, data *io.SectionReader, t *la
 		dst[j] = x
 	}
 	return nil
+}
+
+// HasOwnHeader reports whether the header of a safetensors file shows that this package has written it. Such a header
+// is compact, with sorted keys. The reference library lists the metadata first, and the tensors in the order of their
+// data, so HasOwnHeader reports false for a header that has both properties.
+func HasOwnHeader(path string) bool {
+	f, r, err := openSafetensors(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close() // only read
+	head, _, err := splitSafetensors(r)
+	if err != nil {
+		return false
+	}
+	sorted, err := json.Marshal(head)
+	stored := make([]byte, len(sorted))
+	if _, readErr := r.ReadAt(stored, 8); err != nil || readErr != nil || !bytes.Equal(stored, sorted) {
+		return false
+	}
+	end := 0
+	for i, name := range slices.Sorted(maps.Keys(head)) {
+		var t headerEntry
+		if name == "__metadata__" && i > 0 {
+			return true
+		} else if name != "__metadata__" && json.Unmarshal(head[name], &t) == nil {
+			if t.Offsets[0] != end {
+				return true
+			}
+			end = t.Offsets[1]
+		}
+	}
+	return false
 }

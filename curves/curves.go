@@ -2,6 +2,7 @@
 package curves
 
 import (
+	"errors"
 	"fmt"
 	"image/color"
 	"io"
@@ -219,8 +220,16 @@ func extent(xys plotter.XYs) (lo, hi float64) {
 	return lo, hi
 }
 
-// save replaces the file at path atomically.
+// save replaces the file at path atomically, or writes to the pipe or device there.
 func save(path string, c io.WriterTo) error {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			return fmt.Errorf("curves: %w", err)
+		}
+		_, err = c.WriteTo(f)
+		return errors.Join(err, f.Close())
+	}
 	if err := atomicfile.Replace(path, 0o644, func(f *os.File) error { _, err := c.WriteTo(f); return err }); err != nil {
 		return fmt.Errorf("curves: %w", err)
 	}

@@ -88,7 +88,7 @@ func checkTablesFile(t *testing.T, file []byte, steps uint64) string {
 	}
 	var data []byte
 	n, digest := 8+int(binary.LittleEndian.Uint64(file)), sha256.New()
-	want := map[string]any{"__metadata__": map[string]string{"format": "pt", "step": fmt.Sprint(steps), "recent.expire": "2"}}
+	want := map[string]any{"__metadata__": map[string]string{"format": "pt", "producer": "tributary", "step": fmt.Sprint(steps), "recent.expire": "2"}}
 	add := func(name, dtype string, values any, shape ...int) {
 		start := len(data)
 		if data, _ = binary.Append(data, binary.LittleEndian, values); name != "recent.last_steps" {

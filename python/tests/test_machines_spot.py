@@ -32,14 +32,14 @@ class Spot(Machines):
 class Replacements(Spot):
     def test_evicted_machines_are_replaced(self):
         self.prepare(3, shared=True)
-        a, b, c = self.launch_all("--until-finished", "--fresh")
+        a, b, c = self.launch_all("--until-finished")
         self.reach(13)
         self.preempt([b, c])
-        self.says(a, "(?s)warning: a scheduler repeats --fresh.*waits for the others and resumes")
+        self.says(a, "waits for the others and resumes")
         self.forget_steps()
         for i in 1, 2:
             self.replace(i)
-            self.launch(i, "--until-finished", "--fresh")
+            self.launch(i, "--until-finished")
         self.completes(list(self.latest.values()), ranks=3)
         self.assertEqual(min(self.pulled()), 13)
         self.assertFalse((self.folder(0) / "whole").exists())

@@ -23,8 +23,8 @@ type states struct {
 	saved  []byte       // a copy of the field at, taken when the run was last saved
 }
 
-// statesFile holds the clients' states. It is in the folder of a run that can resume.
-const statesFile = "clients.state"
+// StatesFile holds the clients' states. It is in the folder of a run that can resume.
+const StatesFile = "clients.state"
 
 // copyBytes is how much of a vector is read at a time.
 const copyBytes = 256 << 10
@@ -37,7 +37,7 @@ func newStates(dir string, clients, n int) (*states, error) {
 		return nil, fmt.Errorf("create the file for the clients' new states: %w", err)
 	}
 	if dir != "" {
-		s.f, err = os.OpenFile(filepath.Join(dir, statesFile), os.O_RDWR|os.O_CREATE, 0o644)
+		s.f, err = os.OpenFile(filepath.Join(dir, StatesFile), os.O_RDWR|os.O_CREATE, 0o644)
 	} else if s.f, err = os.CreateTemp("", "tributary-clients-*"); err == nil {
 		err = os.Remove(s.f.Name()) // The file exists as long as it is open.
 	}

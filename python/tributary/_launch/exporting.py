@@ -28,6 +28,7 @@ def export(
     ca: Optional[str] = None,
     since: Optional[int] = None,
     state: bool = False,
+    overwrite: bool = False,
 ) -> int:
     """Writes a job's latest checkpoint, including embedding tables, to a model file, and returns its step number.
 
@@ -42,9 +43,11 @@ def export(
         since: A step number, such as the result of an earlier `export`. Embedding rows that have not changed since that
             step are omitted.
         state: Whether to add the optimizer's state.
+        overwrite: Whether to replace an existing file that is not a model of Tributary's.
     """
     command = _command(os.path.abspath(file), job, dict(nats=nats, join=join, token=token, creds=creds, ca=ca))
     command += [*([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
+    command += ["--overwrite"] if overwrite else []
     run = subprocess.run(command, executable=server_program(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
     _report(job, run.returncode, run.stderr)
     return int(json.loads(run.stdout)["step"])
@@ -95,6 +98,7 @@ def _report(job: Optional[str], code: int, messages: str) -> None:
     """Raises the command's error, or logs its warnings."""
     if code:
         said = messages.strip().rpartition("\n")[2].removeprefix("tributary: ")
+        said = said.replace("give -o", "give the file").replace("--overwrite", "overwrite=True")
         raise TributaryError(
             f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {code}'}"
         )

@@ -16,9 +16,6 @@ import (
 	"tributary/cmd/internal/local/rundir"
 )
 
-// sitesFile holds the [servedRun] in the folder of a run of run_server.
-const sitesFile = "sites.json"
-
 const sitesFormat = 1
 
 // servedRun is what a run of run_server stores beside the files of a simulation.
@@ -36,7 +33,7 @@ type servedRun struct {
 // readServedRun reads the file of the run in dir, and checks that the run can continue with the given sites. It returns
 // a new value if the run has not begun.
 func readServedRun(dir string, sites []string) (*servedRun, error) {
-	path, err := filepath.Abs(filepath.Join(dir, sitesFile))
+	path, err := filepath.Abs(filepath.Join(dir, rundir.SitesFile))
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +42,7 @@ func readServedRun(dir string, sites []string) (*servedRun, error) {
 	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case missing && (rundir.Exists(filepath.Join(dir, rundir.StateFile)) || hasFinished(dir)):
-		return nil, attach.ErrUsage.Errorf("the run in %s has no %s, so it is a simulation: resume it with simulate, or choose another dir=", dir, sitesFile)
+		return nil, attach.ErrUsage.Errorf("the run in %s has no %s, so it is a simulation: resume it with simulate, or choose another dir=", dir, rundir.SitesFile)
 	case missing:
 		r.Format = sitesFormat
 		r.ID = rand.Uint64() | 1
@@ -74,7 +71,7 @@ func (r *servedRun) save() error {
 
 // refuseServedRun returns an error if the run in dir has real sites, whose states a simulation would lack.
 func refuseServedRun(dir string) error {
-	if rundir.Exists(filepath.Join(dir, sitesFile)) {
+	if rundir.Exists(filepath.Join(dir, rundir.SitesFile)) {
 		return attach.ErrUsage.Errorf("the run in %s has real sites: resume it with run_server, or choose another dir=", dir)
 	}
 	return nil

@@ -27,9 +27,12 @@ func runFolder(o simulationOptions, c *federated.Custom) (string, error) {
 	case exists:
 		return "", fmt.Errorf("%s holds an earlier run: choose another dir=, or pass resume=True to continue it or to get its result", o.Dir)
 	}
-	dir, err := rundir.Create(o.Dir, c.Record.Spec, "")
+	dir, err := rundir.OutputFlags{}.Create(o.Dir, c.Record.Spec, "")
 	if folder := (*rundir.FolderError)(nil); errors.As(err, &folder) {
 		folder.Option = "dir="
+	}
+	if foreign := (*rundir.ExistsError)(nil); errors.As(err, &foreign) {
+		foreign.Remedy = "move it away, or choose another dir="
 	}
 	return dir, err
 }

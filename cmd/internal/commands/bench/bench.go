@@ -25,6 +25,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/keys"
 	"tributary/job"
 	"tributary/job/plan"
@@ -67,6 +68,7 @@ type benchStepCmd struct {
 	Busy     int       `help:"Number of background processes that load the CPU." default:"0"`
 	Trace    string    `help:"Write a per-chunk trace of a few steps to this file, for ui.perfetto.dev or chrome://tracing: one run, of the first of --params, --workers and --direct." type:"path" placeholder:"FILE"`
 	JSON     bool      `name:"json" help:"Print a JSON line for each measure instead of a table: name, value, unit, baseline, ratio."`
+	rundir.OutputFlags
 
 	every uint64              // the steps between two checkpoints; 0 means only a final checkpoint
 	crowd int                 // the number of workers per process; 0 means one

@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"text/tabwriter"
 	"time"
 
 	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
 )
 
@@ -25,6 +27,7 @@ type benchFailoverCmd struct {
 	Params   float64  `help:"Millions of parameters, for drain, copies, repair, tcp and release." default:"10"`
 	Against  string   `help:"Another build of ps, for restart and release." type:"existingfile" placeholder:"PROGRAM"`
 	Out      string   `help:"Folder for the plot, failover.svg." type:"existingdir" default:"."`
+	rundir.OutputFlags
 }
 
 const (
@@ -85,6 +88,10 @@ func (c *benchFailoverCmd) Run(ctx context.Context) error {
 	}
 	if slices.Contains(c.Measures, "release") && c.Against == "" {
 		return errors.New("the measure release compares with another build of ps: name it with --against")
+	}
+	plot := rundir.Output{Path: filepath.Join(c.Out, "failover.svg"), Kind: rundir.KindChart}
+	if err := c.CheckOutputs("--out", nil, plot); err != nil && slices.Contains(c.Measures, "plot") {
+		return err
 	}
 	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
 	for i, r := range c.rows() {

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 )
 
@@ -26,6 +27,7 @@ type benchScaleCmd struct {
 	Slow    int       `help:"Slowdown factor for the test with slow shards; 0 skips that test." default:"100"`
 	Seconds float64   `help:"Approximate duration of a run, in seconds." default:"4"`
 	Out     string    `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
+	rundir.OutputFlags
 }
 
 // crowd is the number of workers that share a process. With one process each, a thousand workers would need more memory
@@ -42,6 +44,12 @@ type scaled struct {
 func (c *benchScaleCmd) Run(ctx context.Context) error {
 	if c.Servers < 1 || c.Seconds <= 0 {
 		return errors.New("--servers and --seconds must be above 0")
+	}
+	for _, what := range []string{"workers", "parameters", "slow"} {
+		plot := rundir.Output{Path: filepath.Join(c.Out, "scaling-"+what+".svg"), Kind: rundir.KindChart}
+		if err := c.CheckOutputs("--out", nil, plot); c.Out != "" && err != nil {
+			return err
+		}
 	}
 	one := func(params float64, workers, slow int) (scaled, error) {
 		fmt.Fprintf(os.Stderr, "%.4g M parameters, %d workers, %d servers\n", params, workers, c.Servers)

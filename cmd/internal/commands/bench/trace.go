@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/trace"
 	"tributary/job"
 	"tributary/layout"
@@ -39,7 +41,10 @@ func (c *benchStepCmd) traceOne(ctx context.Context) (err error) {
 		return errors.New("--trace does not work with --direct bare: choose another transport")
 	}
 	parts := c.Trace + ".parts"
-	if err := os.MkdirAll(parts, 0o755); err != nil {
+	if err := c.CheckOutputs("--trace", nil, rundir.Output{Path: c.Trace, Kind: rundir.KindTrace}); err != nil {
+		return err
+	}
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(parts), 0o755), os.Mkdir(parts, 0o755)); err != nil { // An existing folder must not be deleted.
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(parts)) }()

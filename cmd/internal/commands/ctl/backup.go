@@ -18,8 +18,9 @@ import (
 
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.
 type BackupCmd struct {
-	Job                 string `arg:"" help:"Name of the job, which may be running, or the folder of its run."`
-	Out                 string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
+	Job string `arg:"" help:"Name of the job, which may be running, or the folder of its run."`
+	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
+	rundir.OutputFlags
 	follow.ClusterFlags `set:"timeout=30s"`
 }
 
@@ -33,7 +34,10 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 		return err
 	}
 	c.Out = cmp.Or(c.Out, c.Job+".tar")
-	if err := rundir.CheckOutput(&c.Out); err != nil {
+	if err := rundir.ResolveOutput(&c.Out); err != nil {
+		return err
+	}
+	if err := c.CheckOutputs("-o", nil, rundir.Output{Path: c.Out, Kind: rundir.KindBackup}); err != nil {
 		return err
 	}
 	if saved != nil {

@@ -33,13 +33,14 @@ import (
 
 // ModelCmd saves the model of a job in a cluster.
 type ModelCmd struct {
-	Job                 string  `arg:"" help:"Name of the job, or the folder of its run. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
-	Out                 string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
-	Since               *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
-	State               bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
-	NoEval              bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
-	Adapters            bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
-	JSON                bool    `help:"Print the step and the digest as JSON." env:"-"`
+	Job      string  `arg:"" help:"Name of the job, or the folder of its run. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
+	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
+	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
+	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
+	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
+	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
+	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
+	rundir.OutputFlags
 	follow.ClusterFlags `set:"timeout=30s"`
 
 	uneven bool // the ranks of the exported checkpoint are at different steps
@@ -58,7 +59,7 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 		c.Out = fmt.Sprintf("%s-since-%d.safetensors", c.Job, *c.Since)
 	}
 	c.Out = cmp.Or(c.Out, c.Job+".safetensors")
-	if err := rundir.CheckOutput(&c.Out); err != nil {
+	if err := rundir.ResolveOutput(&c.Out); err != nil {
 		return err
 	}
 	if saved != nil {
@@ -150,7 +151,7 @@ func newProgressPrinter() func(string) {
 	}
 }
 
-// check returns an error if the flags do not fit the job.
+// check returns an error if the flags do not fit the job, or if an output would replace a file of the user's.
 func (c *ModelCmd) check(rec *job.Record) error {
 	switch {
 	case c.Adapters && rec.Spec.Model.Adapters == (job.Adapters{}):
@@ -165,13 +166,33 @@ func (c *ModelCmd) check(rec *job.Record) error {
 	case c.State && !results.Plain(rec):
 		return fmt.Errorf("the model file of job %q has other tensors than the job trains, so --state does not fit it: tributary backup saves all state", rec.Name)
 	}
-	return nil
+	s := *rec.Spec
+	if s.Model.Adapters == (job.Adapters{}) { // Only the merging of adapters reads the initial model again.
+		s.Model.Init = ""
+	}
+	return c.CheckOutputs("-o", rundir.InputsOf(&s), c.outputs(rec.Spec)...)
+}
+
+// outputs returns the files that the command writes for the job s.
+func (c *ModelCmd) outputs(s *job.Spec) []rundir.Output {
+	all := []rundir.Output{{Path: c.Out, Kind: rundir.KindModel}}
+	if c.evaluates(s) && c.Out != "-" {
+		all = append(all, rundir.ReportOutputs(c.reportPrefix(), s)...)
+	}
+	return all
+}
+
+// reportPrefix returns the beginning of the names of the tables and plots that accompany the model.
+func (c *ModelCmd) reportPrefix() string { return strings.TrimSuffix(c.Out, ".safetensors") + "-" }
+
+// evaluates reports whether the model is evaluated. The data of registered clients stay with them.
+func (c *ModelCmd) evaluates(s *job.Spec) bool {
+	return !c.NoEval && !c.Adapters && !c.State && !c.JSON && !s.HasRegisteredClients()
 }
 
 // task returns the task on which the model is evaluated, or nil if it is not evaluated.
 func (c *ModelCmd) task(rec *job.Record) (*worker.Task, error) {
-	// A federated job whose clients have their own data cannot be evaluated here, because the data stay with them.
-	if c.NoEval || c.Adapters || c.State || c.JSON || rec.Spec.HasRegisteredClients() {
+	if !c.evaluates(rec.Spec) {
 		return nil, nil
 	}
 	task, err := worker.NewTask(rec.Spec)
@@ -263,7 +284,7 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 // save writes a model whose parameters are in memory.
 func (c *ModelCmd) save(o *results.Model, rec *job.Record) error {
 	if c.Adapters {
-		meta := map[string]string{"format": "pt"}
+		meta := rundir.BaseMetadata()
 		worker.DescribeAdapters(rec, meta)
 		return rundir.SaveTensors(c.Out, o.Pipeline.Layout, o.Params, meta)
 	}
@@ -341,7 +362,7 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	for _, line := range results.Remarks(task, o.Measures, o.Baseline) {
 		fmt.Fprintln(w, line)
 	}
-	switch prefix := strings.TrimSuffix(out, ".safetensors") + "-"; {
+	switch prefix := c.reportPrefix(); {
 	case task == nil || out == "-" || !rec.Spec.Search.Landscape.IsZero():
 	case rec.Spec.IsSearch():
 		_, err = results.SaveSearch(prefix, task, o.Params, follow.NewProgress(true).Printf)

@@ -60,7 +60,7 @@ func (c *ModelCmd) takeStudy(dir string) error {
 	}
 	rec := job.NewRecord(spec, nil)
 	c.Out = cmp.Or(c.Out, spec.Name+".safetensors")
-	if err := cmp.Or(c.check(rec), rundir.CheckOutput(&c.Out)); err != nil {
+	if err := cmp.Or(rundir.ResolveOutput(&c.Out), c.check(rec)); err != nil {
 		return err
 	}
 	pipe, err := plan.CompileAlone(rec)

@@ -125,6 +125,7 @@ type LandscapeCmd struct {
 	Path      bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
 	Seed      uint64  `help:"Seed of the directions." default:"1"`
 	OnCluster bool    `name:"cluster" help:"Submit the points as a job to a running cluster, for slow evaluations. Its workers need the model file at the same path."`
+	rundir.OutputFlags
 	cli.Broker
 }
 
@@ -146,6 +147,13 @@ func (c *LandscapeCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	csvFile, inputs := strings.TrimSuffix(c.Out, ".png")+".csv", []string{c.Job}
+	for _, m := range all {
+		inputs = append(append(inputs, m.name), rundir.InputsOf(m.task.Spec)...)
+	}
+	if err := c.CheckOutputs("-o", inputs, rundir.Output{Path: c.Out, Kind: rundir.KindPlot}, rundir.Output{Path: csvFile, Kind: rundir.KindSurface}); err != nil {
+		return err
+	}
 	surfaces := make([]curves.Surface, len(all))
 	for i, m := range all {
 		if surfaces[i], err = c.surface(ctx, m); err != nil {
@@ -155,7 +163,6 @@ func (c *LandscapeCmd) Run(ctx context.Context) error {
 		s.Name = shortName(m, all)
 		fmt.Printf("%s  loss %.4f; mean at distance %v: %.4f, at %v: %.4f\n", m.name, m.around.Loss(m.params), c.Range/2, ring(s, c.Range/2), c.Range, ring(s, c.Range))
 	}
-	csvFile := strings.TrimSuffix(c.Out, ".png") + ".csv"
 	if err := errors.Join(curves.Contours(c.Out, surfaces), saveSurfaces(csvFile, surfaces)); err != nil {
 		return err
 	}

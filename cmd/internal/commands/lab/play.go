@@ -27,6 +27,7 @@ type PlayCmd struct {
 	Sample   bool     `help:"Sample actions instead of taking the most likely one."`
 	Seed     uint64   `default:"1" help:"Seed of the episodes."`
 	Set      []string `help:"Change the world, as in --set world.hyper.agents=2; may be repeated." sep:"none" placeholder:"KEY=VALUE"`
+	rundir.OutputFlags
 }
 
 const (
@@ -43,6 +44,13 @@ func (c *PlayCmd) play(out io.Writer) error {
 	}
 	path, err := newestModel(c.Models)
 	if err != nil {
+		return err
+	}
+	output := rundir.Output{Path: c.Out, Kind: rundir.KindMoves}
+	if strings.EqualFold(filepath.Ext(c.Out), ".gif") {
+		output.Kind = rundir.KindFilm
+	}
+	if err := c.CheckOutputs("-o", []string{path}, output); err != nil {
 		return err
 	}
 	p, err := worker.OpenPolicy(path, c.change)
@@ -136,5 +144,5 @@ func (c *PlayCmd) save(name string, game world.Player, episodes []world.Episode)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(c.Out, b.Bytes(), 0o644)
+	return rundir.SaveBytes(c.Out, b.Bytes())
 }

@@ -31,6 +31,7 @@ type DataCmd struct {
 	Out        string   `short:"o" help:"Save the file's schema, or the combined schema, here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
 	JSON       bool     `name:"json" help:"Print JSON."`
+	rundir.OutputFlags
 }
 
 // Run prints a summary of the file's rows and columns, even if the file cannot be used for training. With -o it saves
@@ -40,7 +41,12 @@ func (c *DataCmd) Run() error {
 	if c.File == "-" {
 		c.File = os.Stdin.Name()
 	}
-	if len(c.More) > 0 || isSchemaFile(c.File) {
+	if c.Split == "" {
+		if err := c.CheckOutputs("-o", c.files(), rundir.Output{Path: c.Out, Kind: rundir.KindSchema}); err != nil {
+			return err
+		}
+	}
+	if len(c.More) > 0 || rundir.IsSchema(c.File) {
 		return c.combine()
 	}
 	if c.Format == "" {

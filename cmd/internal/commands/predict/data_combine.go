@@ -1,34 +1,15 @@
 package predict
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 
+	"tributary/cmd/internal/local/rundir"
 	"tributary/dataset"
 )
-
-// isSchemaFile reports whether a file holds a schema. JSON is also a format of tables, so the name does not tell.
-func isSchemaFile(path string) bool {
-	const largest = 8 << 20 // No job's record holds a larger schema.
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() > largest {
-		return false
-	}
-	if text, err := os.ReadFile(path); err != nil || !bytes.Contains(text[:min(len(text), 8)], []byte("{")) {
-		return false // This spares most tables from being decompressed and decoded.
-	}
-	_, err := dataset.ReadSiteSchema(path)
-	return err == nil
-}
-
-// hasContent reports whether path is a regular file that is not empty.
-func hasContent(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular() && info.Size() > 0
-}
 
 // combine saves the schema that the pooled rows of several sites would have, from the sites' own schemas.
 func (c *DataCmd) combine() error {
@@ -41,9 +22,6 @@ func (c *DataCmd) combine() error {
 	}
 	if c.Out == "" {
 		return fmt.Errorf("%s is a schema, and no table: name a file for the combined schema with -o", c.File)
-	}
-	if c.Out != "-" && hasContent(c.Out) && !isSchemaFile(c.Out) {
-		return fmt.Errorf("%s exists and is not a schema, so it is not replaced: give -o another name, such as schema.json", c.Out)
 	}
 	combined, err := dataset.CombineSchemas(sites...)
 	if err != nil {
@@ -62,7 +40,7 @@ func (c *DataCmd) readSchemas() (sites []*dataset.SiteSchema, err error) {
 			path = os.Stdin.Name()
 		}
 		site, err := dataset.ReadSiteSchema(path)
-		if slices.ContainsFunc(files[:i], func(earlier string) bool { return sameFile(earlier, path) }) {
+		if slices.ContainsFunc(files[:i], func(earlier string) bool { return rundir.SameFile(earlier, path) }) {
 			err = fmt.Errorf("%s is named twice, and its rows would count twice: name each site once", path)
 		}
 		sites, errs = append(sites, site), append(errs, err)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
@@ -67,27 +66,10 @@ func (c *DataCmd) writeSchema(path string, schema *dataset.SiteSchema) error {
 		_, err = os.Stdout.Write(text)
 		return err
 	}
-	if err := c.spareInput(path); err != nil {
-		return err
-	}
 	return os.WriteFile(path, text, 0o644)
 }
 
-// spareInput returns an error if writing to path would overwrite a file that the command reads.
-func (c *DataCmd) spareInput(path string) error {
-	if slices.ContainsFunc(c.files(), func(in string) bool { return sameFile(in, path) }) {
-		return fmt.Errorf("%s is an input, and would be overwritten: give -o another name", path)
-	}
-	return nil
-}
-
 func (c *DataCmd) files() []string { return append([]string{c.File}, c.More...) }
-
-func sameFile(a, b string) bool {
-	x, errX := os.Stat(a)
-	y, errY := os.Stat(b)
-	return errX == nil && errY == nil && os.SameFile(x, y)
-}
 
 // split writes the data of each simulated client of the job c.Split, and their schema, into the folder c.Out. The flags
 // replace the job's settings for reading the file.
@@ -111,10 +93,12 @@ func (c *DataCmd) split() error {
 		return err
 	}
 	path := func(client int) string { return filepath.Join(c.Out, fmt.Sprintf("client-%d.csv", client)) }
+	outputs := []rundir.Output{{Path: filepath.Join(c.Out, schemaFile), Kind: rundir.KindSchema}}
 	for client := range spec.Federated.Clients {
-		if err := c.spareInput(path(client)); err != nil {
-			return err
-		}
+		outputs = append(outputs, rundir.Output{Path: path(client), Kind: rundir.KindOfSplit(outputs[0].Path)})
+	}
+	if err := c.CheckOutputs("-o", append(c.files(), c.Split), outputs...); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(c.Out, 0o755); err != nil {
 		return err

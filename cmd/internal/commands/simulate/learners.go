@@ -12,6 +12,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/curves"
 	"tributary/job"
 	"tributary/job/plan"
@@ -91,7 +92,7 @@ func (c *Cmd) simulateLearners(ctx context.Context, r *simulated) error {
 				100*long.Goodput, 100*long.DataParallel, long.Failures, 100*a, l.Count, 100*math.Pow(a, float64(l.Count)))
 		}
 	}
-	return plotGoodput(ctx, pipe, filepath.Join(r.dir, "goodput.svg"))
+	return plotGoodput(ctx, pipe, filepath.Join(r.dir, rundir.GoodputFile))
 }
 
 // plotGoodput plots goodput against the failure rate. For each rate it simulates the job's timing, without training.

@@ -95,6 +95,9 @@ func (c *Cmd) runs() ([]*simulated, error) {
 	if err := runs[0].task.CheckData(); err != nil {
 		return nil, err
 	}
+	if err := c.CheckComparison(c.Dir, base); err != nil {
+		return nil, err
+	}
 	if c.Dir, err = rundir.MakeDir(c.Dir, base.Name); err != nil {
 		return nil, err
 	}
@@ -103,7 +106,7 @@ func (c *Cmd) runs() ([]*simulated, error) {
 			r.dir = filepath.Join(c.Dir, r.name)
 		}
 		r.spec.Data.Regression = runs[0].task.Spec.Data.Regression // The label may have turned out to be continuous.
-		if _, err := rundir.Create(r.dir, r.spec, "tributary simulate"); err != nil {
+		if _, err := c.Create(r.dir, r.spec, "tributary simulate"); err != nil {
 			return nil, err
 		}
 	}

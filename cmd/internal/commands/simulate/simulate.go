@@ -39,6 +39,7 @@ type Cmd struct {
 	Replay string `help:"Replay the participants of each round from this decisions.jsonl, and compare the parameters with those of the run that wrote it." type:"path" placeholder:"FILE"`
 	Cores  int    `help:"Clients trained in parallel; does not change the result (default: all cores)." placeholder:"N"`
 	Plain  bool   `help:"Plain lines instead of a progress bar, also on a terminal."`
+	rundir.OutputFlags
 }
 
 // FlagsWithoutVariables lists the job flags that are not read from the environment. Users set TRIBUTARY_DATA for other

@@ -36,7 +36,7 @@ func (u *Runner) curvatures(o *results.Model) error {
 		limit.Y = append(limit.Y, 2/u.pipe.LR(max(1, uint64(step))))
 	}
 	panels[0].Lines = append(panels[0].Lines, limit)
-	path := filepath.Join(u.dir, "curvature.svg")
+	path := filepath.Join(u.dir, rundir.CurvatureFile)
 	u.show.Printf("curvature      %s", path)
 	return curves.Chart(path, "updates", false, panels...)
 }

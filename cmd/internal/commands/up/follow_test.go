@@ -27,7 +27,7 @@ func TestStopAfterOutdatedStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if u.dir, err = rundir.Create(c.Dir, spec, "tributary up"); err != nil {
+	if u.dir, err = (rundir.OutputFlags{}).Create(c.Dir, spec, "tributary up"); err != nil {
 		t.Fatal(err)
 	}
 	u.log = slog.New(slog.DiscardHandler)

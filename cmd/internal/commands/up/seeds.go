@@ -33,6 +33,9 @@ func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
 			return err
 		}
 		if dir == "" { // The folder is created only after the job has been validated.
+			if err := c.CheckComparison(c.Dir, spec); err != nil {
+				return err
+			}
 			if dir, err = rundir.MakeDir(c.Dir, spec.Name); err != nil {
 				return err
 			}

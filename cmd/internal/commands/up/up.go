@@ -47,6 +47,7 @@ type RunFlags struct {
 	Creds     string     `help:"Use the brokers in this administrator's credentials file, or authenticate with it at --nats." type:"existingfile" placeholder:"FILE"`
 	Plain     bool       `help:"Plain lines instead of a progress bar, also on a terminal."`
 	Web       bool       `help:"Serve a live page of the run for a browser."`
+	rundir.OutputFlags
 	webcmd.PageFlags
 	cli.TrialCommand
 }
@@ -86,7 +87,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 // --nats, Begin removes the run's files, so that the corrected command can use the same folder.
 func (u *Runner) Begin(ctx context.Context, dir string) (err error) {
 	undo := rundir.PrepareUndo(dir)
-	if u.dir, err = rundir.Create(dir, u.spec, "tributary up"); err != nil {
+	if u.dir, err = u.cmd.Create(dir, u.spec, "tributary up"); err != nil {
 		return err
 	}
 	if err = u.whole(ctx); err != nil && !u.started && !errors.Is(err, cli.ErrStopped) {

@@ -29,7 +29,7 @@ func TestNewRun(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 20 {
 		wg.Go(func() {
-			dir, err := rundir.Create("", spec, "tributary up")
+			dir, err := (rundir.OutputFlags{}).Create("", spec, "tributary up")
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil || seen[dir] {
@@ -39,16 +39,16 @@ func TestNewRun(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if _, err := rundir.Create("mine", spec, "tributary up"); err != nil {
+	if _, err := (rundir.OutputFlags{}).Create("mine", spec, "tributary up"); err != nil {
 		t.Error(err)
 	}
-	if _, err := rundir.Create("mine", spec, "tributary up"); err == nil || !strings.Contains(err.Error(), "mine holds an earlier run") {
+	if _, err := (rundir.OutputFlags{}).Create("mine", spec, "tributary up"); err == nil || !strings.Contains(err.Error(), "mine holds an earlier run") {
 		t.Errorf("the second run in one folder: %v", err)
 	}
 	if err := os.WriteFile("file", nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := rundir.Create("file/run", spec, "tributary up"); err == nil || !strings.Contains(err.Error(), "choose a writable folder with --dir") {
+	if _, err := (rundir.OutputFlags{}).Create("file/run", spec, "tributary up"); err == nil || !strings.Contains(err.Error(), "choose a writable folder with --dir") {
 		t.Errorf("a folder below a file: %v", err)
 	}
 }
@@ -152,7 +152,7 @@ func TestResumeUnbegun(t *testing.T) {
 	}
 	u, err := c.Prepare(spec)
 	if err == nil {
-		u.dir, err = rundir.Create(c.Dir, spec, "tributary up")
+		u.dir, err = (rundir.OutputFlags{}).Create(c.Dir, spec, "tributary up")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -7,14 +7,12 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/search"
 )
-
-// bestSettingsFile holds the best trial's settings if the search tunes a user's command instead of a job file.
-const bestSettingsFile = "best.json"
 
 // saveBestCommand saves the best trial's settings for a tuned command, and prints a command line that trains with them.
 // That line omits the trials' step limit, unless the command has the placeholder {steps}.
@@ -35,14 +33,14 @@ func saveBestCommand(prefix string, s *job.Spec, best *search.Row, say func(stri
 		x.Steps = 0
 	}
 	trial := search.Trial{Config: &x, Number: best.Number, Seed: x.Seed(s.Seed, best.Number), Settings: best.Settings}
-	say("best           trial %d: %s, in %s", best.Number, settingsText(&x, best), prefix+bestSettingsFile)
+	say("best           trial %d: %s, in %s", best.Number, settingsText(&x, best), prefix+rundir.BestSettingsFile)
 	direction := "lower"
 	if _, sign := search.Shown(x.Minimise); sign < 0 {
 		direction = "higher"
 	}
 	say("reported       %s; %s is better", measuredText(&x, best), direction)
 	say("train it with  %s", shell.Join(trial.Arguments(x.Command)))
-	return checkpoint.WriteFile(prefix+bestSettingsFile, append(text, '\n'))
+	return checkpoint.WriteFile(prefix+rundir.BestSettingsFile, append(text, '\n'))
 }
 
 // sayUnusedSettings warns if all trials ended alike, which suggests that the command ignores or rejects its settings.

@@ -76,8 +76,9 @@ func (r *runCluster) close() (err error) {
 	return err
 }
 
-// checkFolder returns an error if another program or command has its state in dir.
-func checkFolder(dir string) error {
+// checkFolder returns an error if another program or command has its files in the run's folder.
+func (c *Cmd) checkFolder() error {
+	dir := c.Dir
 	state := filepath.Join(dir, clusterDir)
 	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
 		return fmt.Errorf("%s holds a run of tributary up: choose another --dir", dir)
@@ -86,15 +87,17 @@ func checkFolder(dir string) error {
 	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) && !machines.HasUsed(dir) {
 		return fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
 	}
-	return nil
+	if rundir.Exists(state) {
+		return nil
+	}
+	return c.CheckOutputs("--dir", nil, rundir.LauncherOutputs(dir)...)
 }
 
 // takeFolder creates and locks the run's folder, unpacks the backup that --from names, deletes the old jobs if --fresh
 // is given, and opens the log.
 func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	dir := l.cmd.Dir
-	state := filepath.Join(dir, clusterDir)
-	if err := checkFolder(dir); err != nil {
+	if err := l.cmd.checkFolder(); err != nil {
 		return nil, err
 	}
 	if machines.HasUsed(dir) && !l.cmd.Fresh {
@@ -116,15 +119,8 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 		return nil, err
 	}
 	l.cmd.adoptJobOf(l.backup)
-	if l.cmd.Fresh && rundir.Exists(state) {
-		if err := removeAtOnce(state); err != nil {
-			return nil, errors.Join(fmt.Errorf("--fresh: %w", err), unlock())
-		}
-	}
-	if l.cmd.Fresh {
-		if err := machines.ForgetMet(dir); err != nil {
-			return nil, errors.Join(fmt.Errorf("--fresh: %w", err), unlock())
-		}
+	if err := l.beginFresh(); err != nil {
+		return nil, errors.Join(err, unlock())
 	}
 	log, closeLog, err := cli.LogFile(filepath.Join(dir, rundir.LogFile))
 	if err != nil {
@@ -132,15 +128,6 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	}
 	l.log = log
 	return func() { _, _ = closeLog(), unlock() }, nil // The process exits next, so errors do not matter.
-}
-
-// removeAtOnce renames dir before deleting it, so that a crash never leaves a partly deleted folder under that name.
-func removeAtOnce(dir string) error {
-	trash, err := os.MkdirTemp(filepath.Dir(dir), "deleted-")
-	if err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(dir, filepath.Join(trash, "old")), os.RemoveAll(trash))
 }
 
 // startCluster starts a broker and a server in this process, and returns when the server accepts jobs.
@@ -159,6 +146,9 @@ func (l *launcher) startCluster(ctx context.Context) error {
 	}
 	r.servers = serversAt(r.link)
 	if r.auth, err = r.link.Authority(ctx); err != nil {
+		return err
+	}
+	if err := cmp.Or(l.finishFresh(ctx), c.folder().NoteCommand(c.Job)); err != nil {
 		return err
 	}
 	if err := l.backup.Install(ctx, r.auth, c.serverFolder()); err != nil {

@@ -3,7 +3,6 @@ package launch
 import (
 	"path/filepath"
 
-	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/recovery"
 )
 
@@ -30,5 +29,5 @@ func (c *Cmd) adoptJobOf(file *recovery.BackupFile) {
 
 // requests returns the part that takes jobs back to earlier checkpoints.
 func (l *launcher) requests() recovery.Requests {
-	return recovery.Requests{Cluster: l.cluster.forRecovery(), Folder: &localrun.Run{Dir: l.cmd.Dir}, Say: l.out.say}
+	return recovery.Requests{Cluster: l.cluster.forRecovery(), Folder: l.cmd.folder(), Say: l.out.say}
 }

@@ -23,6 +23,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/proc"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/shell"
 )
 
@@ -36,7 +37,7 @@ type Cmd struct {
 	Replicas     int      `help:"With 2, a new job keeps each shard on two servers, and repeats no step when one fails, unless its script sets replicas= (default: 2 on three or more machines if that costs little, else 1)." placeholder:"1|2"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
-	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
+	Fresh        bool     `help:"Delete the job, or the jobs that the script has named, and start over. Other jobs in the folder stay." env:"-"`
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
@@ -58,6 +59,7 @@ type Cmd struct {
 	// StepTimeout is nil without the flag.
 	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
 
+	rundir.OutputFlags
 	webcmd.PageFlags
 	cli.Broker
 	cli.Trust
@@ -105,6 +107,9 @@ func (c *Cmd) complete() error {
 			strings.Join(c.GPUs, ","), c.Nproc)
 	case c.UntilFinished && c.list == nil:
 		return errors.New("--until-finished waits for the other machines of a list, and this command has no list")
+	case c.UntilFinished && c.Fresh:
+		return errors.New("a scheduler repeats a command with --until-finished, and --fresh would delete the job each time: " +
+			"leave out --fresh, and start over under another --job")
 	case c.MinMachines != 0 && c.list == nil:
 		return errors.New("--min-machines starts with a part of a list of machines, and this command has no list")
 	case c.notice() < 0:
@@ -156,15 +161,16 @@ func jobNameOf(text string) string {
 }
 
 type launcher struct {
-	system  system
-	cmd     *Cmd
-	out     *console
-	log     *slog.Logger
-	parts   *proc.Supervisor
-	cluster *runCluster
-	backup  *recovery.BackupFile // of --from, in a run without a list
-	drill   drill
-	saves   *saveExchange
+	system   system
+	cmd      *Cmd
+	out      *console
+	log      *slog.Logger
+	parts    *proc.Supervisor
+	cluster  *runCluster
+	backup   *recovery.BackupFile // of --from, in a run without a list
+	drill    drill
+	outdated []string // the jobs that --fresh has yet to delete
+	saves    *saveExchange
 	// used is the path of a file to which the Python package writes when a script connects to the cluster.
 	used string
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.

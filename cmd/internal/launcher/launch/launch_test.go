@@ -32,6 +32,7 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"want 1 or more processes":         func(c *Cmd) { c.Nproc = 0 },
 		"such as my-model":                 func(c *Cmd) { c.Job = "My model" },
 		"leave out one of them":            func(c *Cmd) { c.Host, c.NATS = "127.0.0.1", "nats://127.0.0.1:0" },
+		"--fresh would delete the job":     func(c *Cmd) { c.Fresh, c.UntilFinished, c.Machines = true, true, "localhost" },
 		"--fresh does not delete":          func(c *Cmd) { c.Fresh, c.NATS = true, "nats://127.0.0.1:0" },
 		"name the interpreter":             func(c *Cmd) { c.Python = "./no-python" },
 		"holds a run of tributary up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },

@@ -54,10 +54,6 @@ var errReturn = errors.New("the launcher returns to the handshake")
 
 // runListed is [Cmd.Run] for a list of machines.
 func (l *launcher) runListed(ctx context.Context, command []string) error {
-	if l.cmd.Fresh && l.cmd.UntilFinished {
-		l.out.say("warning: a scheduler repeats --fresh, which deletes the job whenever all launchers start again, " +
-			"as after a quick rolling restart: leave it out of a command with --until-finished")
-	}
 	for gaveWay := new(machines.GaveWayError); ; {
 		if err := l.runMember(ctx, command, gaveWay.Rival); !errors.As(err, &gaveWay) {
 			return err
@@ -137,7 +133,7 @@ func (l *launcher) enlist(ctx context.Context, gaveWayTo machines.Rival) (_ *mem
 	if m.Place, m.Listen, err = c.list.Find(l.system.identity(ctx), c.Host); err != nil {
 		return nil, err
 	}
-	if err := checkFolder(c.Dir); err != nil {
+	if err := cmp.Or(c.checkFolder(), c.checkFreshOfList()); err != nil {
 		return nil, err
 	}
 	m.folder = machines.Folder{Dir: c.Dir, Place: m.Place}
@@ -199,6 +195,9 @@ func (m *listed) takePlace() error {
 	}
 	m.announcer = newAnnouncer(m.Place, m.out, m.plan, notes)
 	if err := m.folder.Prepare(m.note(), m.out.say); err != nil {
+		return err
+	}
+	if err := m.cmd.folder().NoteCommand(m.cmd.Job); err != nil {
 		return err
 	}
 	if slices.Contains(m.plan.Deletes, m.folder.Holding(notes).Plan.Run) && m.cmd.From == "" {

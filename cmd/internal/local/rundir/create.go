@@ -20,23 +20,29 @@ import (
 
 // Create makes a run folder, writes the job file for s into it and returns the folder's path. If dir is empty, Create
 // picks a new, unique name. If dir already holds a run, the error suggests running command with --resume.
-func Create(dir string, s *job.Spec, command string) (string, error) {
+// It refuses a folder in which the run would replace other files (see [OutputFlags.CheckOutputs]).
+func (f OutputFlags) Create(dir string, s *job.Spec, command string) (string, error) {
 	b, err := jobfile.Marshal(withScaling(s))
 	if err != nil {
 		return "", err
 	}
+	if dir != "" && !Exists(filepath.Join(dir, JobFile)) {
+		if err := f.claimFolder(dir, s); err != nil {
+			return "", err
+		}
+	}
 	if dir, err = MakeDir(dir, s.Name); err != nil {
 		return "", err
 	}
-	f, err := os.OpenFile(filepath.Join(dir, JobFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(filepath.Join(dir, JobFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return "", fmt.Errorf("%s holds an earlier run: choose another --dir, or resume that run: %s --resume %s", dir, command, shell.Quote(dir))
 	}
 	if err != nil {
 		return "", noFolder(dir, err)
 	}
-	_, err = f.Write(b)
-	return dir, errors.Join(err, f.Close(), noteWorkdir(dir, s))
+	_, err = file.Write(b)
+	return dir, errors.Join(err, file.Close(), noteWorkdir(dir, s))
 }
 
 // SaveJob replaces the job file of the run in dir.

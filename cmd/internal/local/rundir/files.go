@@ -24,14 +24,20 @@ const (
 	BrokersFile = "brokers"           // BrokersFile holds the value of --nats for the cluster of `tributary run`.
 
 	RoundsFile = watch.RoundsFile // RoundsFile has one JSON object per federated round.
+	EventsFile = watch.EventsFile // EventsFile has one JSON object per event of the job.
+	StudyFile  = "study.json"     // StudyFile holds what a study of a Python script records beyond its job.
+	SitesFile  = "sites.json"     // SitesFile lists the real sites of a study.
 	StateFile  = "run.state"      // StateFile holds the state from which a simulation resumes.
 
-	ResidualFile = "residual.svg" // ResidualFile plots how far the players of a game are from equilibrium.
-	GraphFiles   = "graph"        // GraphFiles is the base name of the .csv and .png files of a causal graph.
+	ResidualFile  = "residual.svg"  // ResidualFile plots how far the players of a game are from equilibrium.
+	GraphFiles    = "graph"         // GraphFiles is the base name of the .csv and .png files of a causal graph.
+	CurvatureFile = "curvature.svg" // CurvatureFile plots the sharpness of the loss.
+	GoodputFile   = "goodput.svg"   // GoodputFile plots the useful share of the time of simulated learners.
 
-	TrialsFile   = "trials.csv"   // TrialsFile lists the trials of a hyperparameter search.
-	SettingsFile = "settings.png" // SettingsFile plots the results of the trials against their settings.
-	BestFile     = "best.yaml"    // BestFile is the job file of the best trial.
+	TrialsFile       = "trials.csv"   // TrialsFile lists the trials of a hyperparameter search.
+	SettingsFile     = "settings.png" // SettingsFile plots the results of the trials against their settings.
+	BestFile         = "best.yaml"    // BestFile is the job file of the best trial.
+	BestSettingsFile = "best.json"    // BestSettingsFile takes its place if the search tunes a command.
 )
 
 // Exists reports whether a file or folder exists at the given path.

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"syscall"
-
-	"golang.org/x/term"
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
@@ -28,7 +25,7 @@ func SaveModel(path string, l *layout.Layout, params []float32, rec *job.Record)
 // SaveModelWithPrivacy is like [SaveModel], and adds the privacy report to the metadata unless report is nil.
 func SaveModelWithPrivacy(path string, l *layout.Layout, params []float32, rec *job.Record, report *privacy.Report) error {
 	if rec.Spec.IsSearch() {
-		return SaveTensors(path, l, params, map[string]string{"format": "pt"})
+		return SaveTensors(path, l, params, BaseMetadata())
 	}
 	l, params, err := worker.MergeAdapters(rec, l, params)
 	if err == nil {
@@ -44,9 +41,17 @@ func SaveModelWithPrivacy(path string, l *layout.Layout, params []float32, rec *
 	return SaveTensors(path, l, params, meta)
 }
 
+// The metadata of a model file say that Tributary has written it.
+const metaProducer, producer = "producer", "tributary"
+
+// BaseMetadata returns the metadata that every model file has.
+func BaseMetadata() map[string]string {
+	return map[string]string{"format": "pt", metaProducer: producer}
+}
+
 // ModelMetadata returns the metadata of a job's model file. report is nil unless the job is private.
 func ModelMetadata(rec *job.Record, report *privacy.Report) (map[string]string, error) {
-	meta := map[string]string{"format": "pt"}
+	meta := BaseMetadata()
 	if report != nil {
 		b, err := json.Marshal(report)
 		if err != nil {
@@ -103,19 +108,9 @@ func WriteOutput(path string, write func(io.Writer) error) (err error) {
 	return err
 }
 
-// CheckOutput returns an error if the output path *out means standard output and that is a terminal, or if its folder
-// is missing. It changes /dev/stdout and /dev/fd/1 to "-", because an atomic write would replace those links.
-func CheckOutput(out *string) error {
-	if *out == "/dev/stdout" || *out == "/dev/fd/1" {
-		*out = "-"
-	}
-	path := *out
-	if path == "-" && term.IsTerminal(int(os.Stdout.Fd())) {
-		return errors.New("-o - would write binary data to the terminal: pipe it into a program, or name a file")
-	} else if path != "-" && !Exists(filepath.Dir(path)) {
-		return fmt.Errorf("there is no folder %s: create it, or write to standard output and pipe that into a program that uploads it", filepath.Dir(path))
-	}
-	return nil
+// SaveBytes is [WriteOutput] for a file whose content is in memory.
+func SaveBytes(path string, b []byte) error {
+	return WriteOutput(path, func(w io.Writer) error { _, err := w.Write(b); return err })
 }
 
 // prefixed is a writer that writes head before the first bytes.

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/checkpoint"
 	"tributary/dataset"
 )
 
@@ -59,5 +58,5 @@ func SaveTable(path string, rows [][]string) error {
 	if err := csv.NewWriter(&b).WriteAll(rows); err != nil {
 		return err
 	}
-	return checkpoint.WriteFile(path, b.Bytes())
+	return SaveBytes(path, b.Bytes())
 }

@@ -30,6 +30,7 @@ type Cmd struct {
 	Only []string `help:"Only the comparisons of these names." placeholder:"NAME"`
 	Keep string   `help:"File that caches the curves of runs; cached runs are not repeated." type:"path" placeholder:"FILE"`
 	Out  string   `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
+	rundir.OutputFlags
 }
 
 // comparison describes one table of results. Each variant is first tuned by grid search, with Tune as the random seed.
@@ -69,6 +70,14 @@ func (c *Cmd) Run(ctx context.Context) error {
 			return fmt.Errorf("--only %s: %s has no such comparison", name, c.File)
 		}
 	}
+	plot := func(name string) string {
+		return filepath.Join(c.Out, strings.TrimSuffix(filepath.Base(filepath.Dir(c.File)), "s")+"-"+name+".png")
+	}
+	for _, x := range all {
+		if err := c.CheckOutputs("--out", nil, rundir.Output{Path: plot(x.Name), Kind: rundir.KindPlot}); c.Out != "" && err != nil {
+			return err
+		}
+	}
 	runs, err := openKept(c.Keep)
 	if err != nil {
 		return err
@@ -83,7 +92,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		}
 		x.print()
 		if c.Out != "" {
-			if err := x.draw(filepath.Join(c.Out, strings.TrimSuffix(filepath.Base(filepath.Dir(c.File)), "s")+"-"+x.Name+".png")); err != nil {
+			if err := x.draw(plot(x.Name)); err != nil {
 				return errors.Join(err, runs.close())
 			}
 		}
