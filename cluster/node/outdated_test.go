@@ -277,8 +277,4 @@ func TestOrphansComeInPages(t *testing.T) {
 	if all, pages := h.planRestore(n, "j-1"); len(all) != 1 || all[0].Job.Name != "j-1" || pages != 2 {
 		t.Errorf("one job: %+v in %d pages", all, pages)
 	}
-	var all map[string]admin.Orphan
-	if err := n.Answer("orphans", nil, &all); err != nil || len(all) != 3 {
-		t.Errorf("an earlier release gets %d jobs, %v", len(all), err)
-	}
 }

@@ -40,7 +40,7 @@ func TestServerKeepsASnapshotOfItsJournal(t *testing.T) {
 		withLostStore.Data, withLostStore.Control = conn, conn
 		n, err := NewNode(withLostStore)
 		noError(t, err)
-		noError(t, n.Answer("orphans", nil, nil))
+		noError(t, n.Answer("orphans", []byte("{}"), nil))
 		if isServer := conn != nil; hasSnapshot() != isServer {
 			t.Fatalf("a restore by a server: %v; a snapshot: %v", isServer, hasSnapshot())
 		}

@@ -3,6 +3,7 @@ package localrun
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 
 	"tributary/cluster/admin"
 	"tributary/job"
@@ -31,10 +32,11 @@ func (r *Run) openRecordOfEnd(ctx context.Context, name string) *SavedJob {
 			return nil
 		}
 	}
+	request, _ := json.Marshal(admin.OrphanRequest{Jobs: []string{name}}) // Strings cannot fail to encode.
 	var latest admin.Orphan
 	for server := range j.servers {
 		var jobs map[string]admin.Orphan
-		if j.ask(ctx, server, "orphans", nil, &jobs) == nil && jobs[name].Decided.N > latest.Decided.N {
+		if j.ask(ctx, server, "orphans", request, &jobs) == nil && jobs[name].Decided.N > latest.Decided.N {
 			latest = jobs[name]
 		}
 	}
