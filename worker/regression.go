@@ -80,9 +80,9 @@ func (t *Task) regressionMeasures(loss float64) []measure.Value {
 	return []measure.Value{measure.RMSE.Of(r.RMSE()), measure.R2.Of(r.R2()), measure.TestLoss.Of(loss)}
 }
 
-// limitStep clips the gradient g of a batch's squared error, so that a step with the given rate is no longer than
-// Polyak's, whose rate is loss/‖g‖². Unlike the cross-entropy's, this gradient grows with the error. Correlated columns
-// or one outlying row would therefore make SGD diverge at rates that suit classifiers.
+// limitStep clips the gradient g of a batch's loss, so that a step with the given rate is no longer than Polyak's,
+// whose rate is loss/‖g‖². A regression always needs that. Unlike the cross-entropy's, its gradient grows with the error,
+// so correlated columns or one outlying row would make SGD diverge at the low rates that suit classifiers.
 func limitStep(g []float32, loss, rate float64) {
 	squares := 0.0
 	for _, x := range g {

@@ -196,6 +196,7 @@ var about = []Field{
 	{Path: "federated.local.lr", Range: "above 0", Meaning: "Local learning rate. federated.local.schedule changes it over the rounds, with the fields of optimizer.schedule."},
 	{Path: "federated.local.mu", Range: "0 or more", Meaning: "Proximal term (FedProx)."},
 	{Path: "federated.local.momentum", Range: "0 or more, below 1", Meaning: "Momentum of local steps; reset in every round."},
+	{Path: "federated.local.polyak", Range: "true, false", Meaning: "Limits the rate of each local step of a built-in classifier to Polyak's, loss / ‖g‖², so that a high lr does not diverge. A regression always has this limit."},
 	{Path: "federated.local.surrogate", Range: "0 to 1000; 0: off", Meaning: "Target-based surrogates (SSO): each local step becomes so many steps, with a line search, on a quadratic model of the loss around the current logits. lr is the step size in the logits. A value such as 5 tolerates high rates."},
 	{Path: "federated.local.adapt", Range: "0 or more; 0: off", Meaning: "Inner learning rate of MAML: a step before each gradient, which doubles the work."},
 	{Path: "federated.local.adapt_steps", Range: "0 to 16; 0: one", Meaning: "Number of such steps before each gradient."},

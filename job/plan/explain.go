@@ -114,6 +114,7 @@ func (p *Pipeline) clients() string {
 	}{{f.Local.Mu > 0, fmt.Sprintf("with a proximal term, mu %v", f.Local.Mu)}, {f.Local.Momentum > 0, fmt.Sprintf("with momentum %v", f.Local.Momentum)},
 		{f.Local.Adapt > 0, fmt.Sprintf("at points that %d step(s) of rate %v lead to", max(1, f.Local.AdaptSteps), f.Local.Adapt)},
 		{f.Local.Surrogate > 0, fmt.Sprintf("each step %d steps on a surrogate of the loss", f.Local.Surrogate)},
+		{f.Local.Polyak, "none longer than Polyak's"},
 		{f.Local.Stragglers > 0, fmt.Sprintf("fewer epochs with a chance of %v", f.Local.Stragglers)},
 		{p.Spec.KeepsClients(), "with its own state, kept between rounds"}} {
 		if x.on {

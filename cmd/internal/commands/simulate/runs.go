@@ -86,6 +86,9 @@ func (c *Cmd) runs() ([]*simulated, error) {
 	}
 	if c.Replay != "" { // A replay reads the table as its run did.
 		if was, err := rundir.ReadJob(filepath.Dir(c.Replay)); err == nil && was.Data.IsTable() && base.Data.IsTable() {
+			if c.Unsized != nil && reflect.DeepEqual(was.Federated, c.Unsized.Federated) { // The run's defaults did not follow the table.
+				runs[0].spec = c.Unsized
+			}
 			runs[0].spec.Data = runs[0].spec.Data.ReadLike(&was.Data)
 		}
 	}

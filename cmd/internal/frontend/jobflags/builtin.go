@@ -38,10 +38,11 @@ func (f *Flags) builtIn() (*job.Spec, error) {
 	federated := f.Simulated || asked.Strategy != "" && !asked.IsFederated()
 	switch {
 	case !federated || asked.IsDecentralized() || asked.HasFragments():
-		return jobfile.Parse(DigitsJob)
 	case f.Data != "": // The same job as `up --data` has with a field of the section federated.
 		f.assignments = append(f.assignments, "federated={}")
-		return jobfile.Parse(DigitsJob)
+	default:
+		return jobfile.Parse(federatedJob)
 	}
-	return jobfile.Parse(federatedJob)
+	f.sizable = true
+	return jobfile.Parse(DigitsJob)
 }

@@ -42,6 +42,10 @@ type Flags struct {
 	Combined    *jobfile.Combined `kong:"-"`
 	// detectedRegression says that [Flags.DetectRegression] has set data.regression.
 	detectedRegression bool
+	// Unsized is the built-in job before it got the defaults for the size of its table, or nil if it got none.
+	Unsized *job.Spec `kong:"-"`
+	sizable bool      // the job is [DigitsJob], whose defaults follow the size of a table
+	table   table     // zero until the table has been read
 }
 
 // PrintOrigins prints the main settings of the loaded federated job, each with its value and the source that set it.
@@ -113,7 +117,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	if err := cmp.Or(check(s), f.Combined.CheckHoldout()); err != nil {
 		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
 	}
-	return s, nil
+	return s, f.sizeForTable(s)
 }
 
 // loadBase collects the assignments, and returns the job that they apply to and its name in messages.
