@@ -3,6 +3,8 @@ package watch
 import (
 	"fmt"
 	"slices"
+
+	"tributary/internal/shell"
 )
 
 // standsAfter is the number of seconds after which a job that waits for a server or a checkpoint counts as standing.
@@ -28,6 +30,23 @@ func (s *Status) AbsenceVerdict() (v Verdict, warns bool) {
 		Hint: "Start the same command there, or on a new machine in that entry of the list."}, true
 }
 
+// VanishedVerdict names the workers that were lost without leaving, and reports whether there are any. If whole
+// machines are absent, it names those.
+func (s *Status) VanishedVerdict() (v Verdict, warns bool) {
+	w := s.Vanished
+	if w == nil {
+		return Verdict{Level: Fine}, false
+	}
+	if v, warns = s.AbsenceVerdict(); warns {
+		return v, true
+	}
+	verb := " has"
+	if len(w.Names) > 1 {
+		verb = " have"
+	}
+	return Verdict{Late, w.Text + verb + " vanished, so the job has fewer workers", w.Hint, shell.Named(w.Command)}, true
+}
+
 func areAbsent(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is absent"
@@ -35,16 +54,13 @@ func areAbsent(names []string) string {
 	return List(names) + " are absent"
 }
 
-// slowVerdict names the straggler. If that has more ranks than another worker while some are absent, it names those.
+// slowVerdict names the straggler. If that has more ranks than another worker while machines are absent, it names those.
 func (s *Status) slowVerdict() Verdict {
 	v := Verdict{Level: Late, Text: s.Slow.Worker + " is slowing the job down",
 		Hint: fmt.Sprintf("All other workers waited for it during %.0f %% of the last 10 seconds.", 100*s.Slow.Share)}
 	var serves int
-	var lost []string
 	for _, w := range s.Workers {
-		if !w.Alive {
-			lost = append(lost, w.Name)
-		} else if w.Name == s.Slow.Worker {
+		if w.Name == s.Slow.Worker {
 			serves = len(w.Ranks)
 		}
 	}
@@ -53,8 +69,6 @@ func (s *Status) slowVerdict() Verdict {
 	case !slices.ContainsFunc(s.Workers, hasFewer):
 	case warns:
 		return absence
-	case lost != nil:
-		v.Text = fmt.Sprintf("%s, and %s serves %d ranks", areAbsent(lost), s.Slow.Worker, serves)
 	default:
 		v.Text += fmt.Sprintf(": it serves %d ranks, and others serve fewer", serves)
 	}

@@ -139,7 +139,7 @@ func (rp *reporter) emitFailover(d *ledger.Decision, was *ledger.State) {
 	for _, m := range order {
 		text += fmt.Sprintf("; %s took over %s", m.to, describeShards(moved[m]))
 	}
-	rp.emit(watch.FailedOver, d.Step, "%s; no step is repeated; no backup is left for %s", text, describeShards(rp.placement.unprotected()))
+	rp.emit(watch.FailedOver, d.Step, "%s; no %s is repeated; no backup is left for %s", text, rp.unit(), describeShards(rp.placement.unprotected()))
 }
 
 // describeShards formats shards for a message, as in "shard 1" or "shards 1, 2".

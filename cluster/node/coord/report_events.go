@@ -25,14 +25,22 @@ func (rp *reporter) emitEvents(d *ledger.Decision, was *ledger.State, reached ui
 	case ledger.Register:
 		rp.emit(watch.Registered, reached, "%s", describeRegisters(d))
 	case ledger.Checkpoint:
-		rp.emit(watch.Checkpoint, step, "checkpoint at step %d", rp.cfg.Progress(step))
+		rp.emit(watch.Checkpoint, step, "checkpoint at %s %d", rp.unit(), rp.cfg.Progress(step))
 	case ledger.Stop:
-		rp.emit(watch.Stop, step, "stops at step %d: %s", rp.cfg.Progress(step), d.Reason)
+		rp.emit(watch.Stop, step, "stops at %s %d: %s", rp.unit(), rp.cfg.Progress(step), d.Reason)
 	case ledger.Finish:
-		rp.emit(watch.End, d.Step, "finished after %d steps", rp.cfg.Progress(d.Step))
+		rp.emit(watch.End, d.Step, "finished after %d %ss", rp.cfg.Progress(d.Step), rp.unit())
 	case ledger.Halt:
 		rp.emit(watch.Halt, reached, "halted: %s", d.Reason)
 	}
+}
+
+// unit returns the word for what the job counts.
+func (rp *reporter) unit() string {
+	if rp.cfg.Federated || rp.cfg.Stride > 0 {
+		return "round"
+	}
+	return "step"
 }
 
 // slowestAt returns the step that messages give for decision d, which has just been applied. If ranks are at different
@@ -50,12 +58,16 @@ func (rp *reporter) slowestAt(d *ledger.Decision) uint64 {
 }
 
 func (rp *reporter) emitBegin(d *ledger.Decision, was *ledger.State, reached uint64) {
-	from := fmt.Sprintf("the checkpoint at step %d", rp.userStep(rp.led.Base))
+	from := fmt.Sprintf("the checkpoint at %s %d", rp.unit(), rp.userStep(rp.led.Base))
 	if d.CutTimeline == 0 {
 		from = "the start"
 	}
 	if was.Timeline == 0 && rp.clients != nil {
 		rp.emit(watch.Start, 0, "%d clients are connected", rp.clients.available())
+		return
+	}
+	if was.Timeline == 0 && rp.cfg.Federated {
+		rp.emit(watch.Start, 0, "%d workers serve %d clients in each round", len(rp.serving()), len(rp.led.Ranks))
 		return
 	}
 	if was.Timeline == 0 {
@@ -93,7 +105,7 @@ func (rp *reporter) emitBegin(d *ledger.Decision, was *ledger.State, reached uin
 	reached = max(reached, rp.shards.before)
 	rp.shards.forgetInherited()
 	if reached > d.Step {
-		why += fmt.Sprintf("; %d steps are repeated", rp.cfg.Progress(reached-d.Step))
+		why += fmt.Sprintf("; %d %ss are repeated", rp.cfg.Progress(reached-d.Step), rp.unit())
 	}
 	rp.emit(watch.Rollback, rp.slowestAt(d), "%s%s", why, rp.numericsNote(was))
 }
@@ -104,7 +116,7 @@ func (rp *reporter) numericsNote(was *ledger.State) string {
 	if rp.led.Numerics == was.Numerics || rp.led.NumericsFrom == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; its steps from here on are computed with numerics version %d, those before with version %d", rp.led.Numerics, was.Numerics)
+	return fmt.Sprintf("; its %ss from here on are computed with numerics version %d, those before with version %d", rp.unit(), rp.led.Numerics, was.Numerics)
 }
 
 // lostBothReplicas reports whether timeline d starts without both servers of a shard that had a backup in the state

@@ -45,5 +45,5 @@ func (rp *reporter) forHandover(now time.Duration) *watch.Wait {
 // emitHandover adds the event for the handover that has just been applied.
 func (rp *reporter) emitHandover() {
 	h := rp.led.LastHandover
-	rp.emit(watch.Moved, h.Step, "new replicas take over %s between two steps", describeShards(h.Shards))
+	rp.emit(watch.Moved, h.Step, "new replicas take over %s between two %ss", describeShards(h.Shards), rp.unit())
 }

@@ -16,12 +16,19 @@ const (
 	slowAtLeast = 2 * time.Millisecond
 	// lateFor is how long a shard's report of stragglers stays valid. Shards repeat it every second.
 	lateFor = 3 * time.Second
+	// lateOver is the time that such a report covers.
+	lateOver = 10 * time.Second
 )
 
 // describeSlow sets each worker's straggler time in s, taken from the shard that waited longest for it, and names the worst
 // straggler in s.Slow.
 func (rp *reporter) describeSlow(s *watch.Status, now time.Duration) {
 	if s.State != watch.Running && s.State != watch.Stopping {
+		return
+	}
+	// Shards measure the wait for ranks. After a loss, that includes the silence of a rank's former worker.
+	afterLoss := rp.workers.lostAt != 0 && now-rp.workers.lostAt < lateOver+lateFor
+	if alone := s.Live() < 2; afterLoss || alone {
 		return
 	}
 	awaited, step := map[ledger.Member]float64{}, time.Duration(0)

@@ -50,7 +50,7 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	}
 	done := rp.cfg.Progress(x.lo)
 	open := fmt.Sprint("Step ", done) // Steps count from 0, as in scripts, and rounds from 1.
-	if rp.rounds.members.Draws() || rp.cfg.Stride > 0 {
+	if rp.rounds.members.Draws() || rp.unit() == "round" {
 		open = fmt.Sprint("Round ", done+max(1, rp.cfg.Stride))
 	}
 	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(rp.withAwaitedProcesses(names)),

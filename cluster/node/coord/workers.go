@@ -22,6 +22,8 @@ type workerSet struct {
 
 	delayedAt time.Duration // when the present assignment first had to change; 0: it is current
 
+	lostAt time.Duration // when a worker was last lost or restarted; 0: never. Only the status uses it.
+
 	timeouts []stepTimeout // the latest ones, the oldest first
 	brokers  brokerSet
 }
@@ -36,8 +38,10 @@ type worker struct {
 	nonce uint64
 	inc   uint64
 	seen  time.Duration
-	alive bool
-	left  bool // it announced that it left, so later heartbeats are stale
+	// arrived is when the first process of this name asked to join. Only the status uses it.
+	arrived time.Duration
+	alive   bool
+	left    bool // it announced that it left, so later heartbeats are stale
 	// ready is true once the worker has caught up with the decisions that existed when it joined. Until then it would
 	// delay any ranks assigned to it.
 	ready bool
@@ -73,6 +77,7 @@ func (ws *workerSet) knowsSender(m *wire.Message) bool {
 func (ws *workerSet) delay(excused time.Duration) {
 	for _, w := range ws.order {
 		ws.postpone(&w.seen, excused)
+		ws.postpone(&w.arrived, excused)
 	}
 }
 
@@ -96,7 +101,10 @@ func (ws *workerSet) markDelayed(now time.Duration) {
 // enter registers w, replacing any worker of the same name.
 func (ws *workerSet) enter(w *worker) {
 	i, known := slices.BinarySearchFunc(ws.order, w.name, func(x *worker, name string) int { return strings.Compare(x.name, name) })
-	if !known {
+	if known {
+		w.arrived, ws.lostAt = ws.order[i].arrived, ws.awake
+	} else {
+		w.arrived = ws.awake
 		ws.order = slices.Insert(ws.order, i, w)
 	}
 	ws.byName[w.name] = w
@@ -135,6 +143,7 @@ func (ws *workerSet) expire(now time.Duration) {
 	for _, w := range ws.order {
 		if w.alive && ws.timedOut(w, now) && !ws.mayBeMoving(w.uplink, w.seen, now) {
 			w.alive = false
+			ws.lostAt = now
 			ws.moves++
 			ws.note("worker %s is silent for %v and counts as lost", w.name, (now - w.seen).Round(time.Millisecond))
 		}
