@@ -43,6 +43,7 @@ var (
 	measured       = metric("job_measure", "gauge", "Latest value of what the job reports of its model, such as accuracy, test_loss or reward.", Label, "measure")
 	waiting        = metric("job_waiting_seconds", "gauge", "How long the job has been blocked on a worker, server, coordinator, broker, checkpoint, steering process, or its start; 0: not blocked on it.", Label, "kind")
 	workers        = metric("job_workers", "gauge", "Workers of the job, alive or lost.", Label, "state")
+	vanished       = metric("job_vanished_workers", "gauge", "Workers that were lost without leaving in the last five minutes, and are not replaced.", Label)
 	unrecorded     = metric("job_checkpoints_blocked", "gauge", "1 while no checkpoint can be recorded, for example because a disk or the broker's store is full.", Label)
 	rollbacks      = metric("job_rollbacks_total", "counter", "Rollbacks to a checkpoint after a server restarted.", Label)
 	moves          = metric("job_rank_moves_total", "counter", "Ranks reassigned from one worker to another.", Label)

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// keptAfter is how long a job's metrics are still exported after it has ended.
+	// keptAfter is how long a job's metrics are still exported after it has finished or stopped. A halted job
+	// keeps them, so that its alert lasts until the job is resumed or deleted.
 	keptAfter = 5 * time.Minute
 	// scrapeTime is how long shards have to answer a scrape.
 	scrapeTime = 2 * time.Second
@@ -55,7 +56,7 @@ func (c *collector) Describe(to chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends the current traffic counters, and the metrics of running and recently ended jobs, to the channel.
+// Collect sends the current traffic counters, and the metrics of running, halted and recently ended jobs, to the channel.
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s := c.source()
 	if s == nil {
@@ -77,7 +78,8 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		out.machines(l.Machines())
 	}
 	for _, p := range s.Parts(ctx) {
-		if p.Ended.IsZero() || c.now().Sub(p.Ended) < keptAfter {
+		halted := p.Status != nil && p.Status.State == watch.Halted
+		if halted || p.Ended.IsZero() || c.now().Sub(p.Ended) < keptAfter {
 			out.job = p.Job
 			out.part(&p)
 		}
@@ -167,6 +169,11 @@ func (s *sink) status(j *watch.Status) {
 	if j.Ended() {
 		lost = 0 // they leave with the job
 	}
+	missing := 0
+	if j.Vanished != nil {
+		missing = len(j.Vanished.Names)
+	}
+	s.put(vanished, float64(missing))
 	s.put(workers, float64(lost), "lost")
 	s.put(unrecorded, one(j.Trouble != ""))
 	s.put(rollbacks, float64(j.Rollbacks))

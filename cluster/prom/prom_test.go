@@ -74,13 +74,15 @@ func gather(t *testing.T, n source, now time.Time) map[string][]string {
 }
 
 // A job has at most 150 series on a node, whatever it is like, none of which names a
-// worker; they go five minutes after its end.
+// worker; they go five minutes after its end, unless it has halted.
 func TestSeries(t *testing.T) {
 	now := time.Now()
 	old, older := crowded("old"), crowded("older")
 	old.Ended, older.Ended = now.Add(-4*time.Minute), now.Add(-6*time.Minute)
-	series := gather(t, source{crowded("a"), crowded("b"), old, older}, now)
-	if jobs := slices.Sorted(maps.Keys(series)); !slices.Equal(jobs, []string{"", "a", "b", "old"}) {
+	halted := crowded("halted")
+	halted.Ended, halted.Status.State = now.Add(-24*time.Hour), watch.Halted
+	series := gather(t, source{crowded("a"), crowded("b"), old, older, halted}, now)
+	if jobs := slices.Sorted(maps.Keys(series)); !slices.Equal(jobs, []string{"", "a", "b", "halted", "old"}) {
 		t.Errorf("series of %q", jobs)
 	}
 	if n := len(series["a"]); n > 150 || n < 100 {

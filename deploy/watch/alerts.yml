@@ -28,9 +28,21 @@ groups:
           summary: "{{ $labels.job_name }} is stalled, and waits for absent machines: {{ $value }}"
           description: "`tributary status {{ $labels.job_name }}` on a machine in --machines names them, and what replacing them costs."
 
-      # For ten minutes, one rank has delayed the others more than a quarter of the time.
+      # For two minutes, a job has lacked a worker that vanished without leaving.
+      # The alert ends when the worker is replaced, or five minutes after its loss.
+      - alert: TributaryWorkerVanished
+        expr: max by (job_name) (tributary_job_vanished_workers) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job_name }} has lost workers: {{ $value }}"
+          description: "`tributary status {{ $labels.job_name }}` names them, and says how to start them."
+
+      # For ten minutes, one rank has delayed other workers more than a quarter of the time.
       - alert: TributaryRankSlow
-        expr: max by (job_name, rank) (rate(tributary_rank_awaited_seconds_total[5m])) > 0.25
+        expr: |
+          max by (job_name, rank) (rate(tributary_rank_awaited_seconds_total[5m])) > 0.25
+            unless on (job_name) (tributary_job_vanished_workers > 0 or tributary_job_workers{state="alive"} < 2)
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -58,7 +70,7 @@ groups:
           summary: "{{ $labels.job_name }} has shards without a backup: {{ $value }}"
           description: "Another server failure may roll the job back. `tributary status {{ $labels.job_name }}` says why there is no repair."
 
-      # An error has halted a job.
+      # An error has halted a job. The alert lasts until the job is resumed or deleted.
       - alert: TributaryJobHalted
         expr: tributary_job_state{state="halted"} == 1
         labels: {severity: page}

@@ -44,6 +44,24 @@ tests:
               description: "`tributary status fit` on a machine in --machines names them, and what replacing them costs."
       - {eval_time: 7m, alertname: TributaryJobStands, exp_alerts: []}
 
+  - name: one of two workers vanishes, and the other is not blamed
+    interval: 1m
+    input_series:
+      - {series: 'tributary_job_vanished_workers{job_name="digits"}', values: "0 1x4 0x10"}
+      - {series: 'tributary_job_workers{job_name="digits", state="alive"}', values: "2 1x15"}
+      - {series: 'tributary_rank_awaited_seconds_total{job_name="digits", rank="1"}', values: "0+30x16"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TributaryWorkerVanished, exp_alerts: []}
+      - eval_time: 3m
+        alertname: TributaryWorkerVanished
+        exp_alerts:
+          - exp_labels: {severity: ticket, job_name: digits}
+            exp_annotations:
+              summary: "digits has lost workers: 1"
+              description: "`tributary status digits` names them, and says how to start them."
+      - {eval_time: 6m, alertname: TributaryWorkerVanished, exp_alerts: []}
+      - {eval_time: 15m, alertname: TributaryRankSlow, exp_alerts: []}
+
   - name: a rank that is slowing the job down, seen by two servers
     interval: 1m
     input_series:
