@@ -71,12 +71,23 @@ func (m Measure) number(x float64) string {
 	case Percent:
 		return fmt.Sprintf("%.2f", 100*x)
 	case "":
-		if size := math.Abs(x); size > 0 && size < 1e-3 || size >= 1e6 {
-			return fmt.Sprintf("%.2e", x)
-		}
-		return fmt.Sprintf("%.4f", x)
+		return Number(x)
 	}
 	return fmt.Sprintf("%.1f", x)
+}
+
+// Number formats a result without a unit: with four decimals, and with enough digits to compare very small or large
+// results. The live page writes the same digits.
+func Number(x float64) string {
+	switch size := math.Abs(x); {
+	case size > 0 && size < 1e-4 || size >= 1e12:
+		return fmt.Sprintf("%.3e", x)
+	case size > 0 && size < 0.01:
+		return fmt.Sprintf("%#.4g", x)
+	case size >= 1e6:
+		return fmt.Sprintf("%.0f", x)
+	}
+	return fmt.Sprintf("%.4f", x)
 }
 
 func (m Measure) unit() string {

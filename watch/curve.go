@@ -77,6 +77,7 @@ func (s *Stretch) merge(o Stretch) {
 type curve struct {
 	Width     uint64    `json:"width"` // steps per bucket, a power of two
 	Stretches []Stretch `json:"stretches"`
+	Last      *float64  `json:"last,omitempty"` // the value at the highest step; nil if only its bucket is known
 	truncated uint64    // the history's change counter when buckets were last removed
 }
 
@@ -95,6 +96,9 @@ func (c *curve) add(step uint64, t, x float64, change uint64, most int) {
 		c.Stretches = slices.Insert(c.Stretches, i, one)
 	}
 	c.Stretches[i].change = change
+	if i == len(c.Stretches)-1 {
+		c.Last = &x
+	}
 	for len(c.Stretches) > most {
 		c.join(change)
 	}
@@ -120,7 +124,7 @@ func (c *curve) join(change uint64) {
 // entirely; otherwise a diverged loss would stay in the curve forever.
 func (c *curve) truncate(step, change uint64) {
 	if i, _ := c.find(step); i < len(c.Stretches) {
-		c.Stretches, c.truncated = c.Stretches[:i], change
+		c.Stretches, c.Last, c.truncated = c.Stretches[:i], nil, change
 	}
 }
 
@@ -137,7 +141,7 @@ func (c *curve) since(change uint64) (p Patch, any bool) {
 	if i > 0 {
 		p.From = c.Stretches[i-1].From + c.Width
 	}
-	p.Width, p.Stretches = c.Width, slices.Clone(c.Stretches[i:])
+	p.Width, p.Stretches, p.Last = c.Width, slices.Clone(c.Stretches[i:]), c.Last
 	return p, true
 }
 

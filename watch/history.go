@@ -21,13 +21,14 @@ const (
 )
 
 // History holds a job's metric curves by name (loss, accuracy, steps_per_second and those that workers report) and its
-// latest events. Its size is bounded, and clients can poll it for changes with [History.Since]. The zero value is
-// empty.
+// latest events and federated rounds. Its size is bounded, and clients can poll it for changes with [History.Since].
+// The zero value is empty.
 type History struct {
 	timeline uint64
 	changes  uint64
 	curves   map[string]*curve
 	events   []Event
+	rounds   Grid
 }
 
 // Mark is a client's cursor in a [History]: it identifies the changes that the client already has. The zero value
@@ -39,10 +40,11 @@ type Mark struct {
 
 // News holds the changes of a [History] since a [Mark].
 type News struct {
-	Next    Mark    `json:"next"`    // the cursor for the next request
-	Whole   bool    `json:"whole"`   // this is the complete history, and the client must discard its copy
-	Patches []Patch `json:"patches"` // sorted by curve name
-	Events  []Event `json:"events"`  // the oldest first
+	Next    Mark     `json:"next"`             // the cursor for the next request
+	Whole   bool     `json:"whole"`            // this is the complete history, and the client must discard its copy
+	Patches []Patch  `json:"patches"`          // sorted by curve name
+	Events  []Event  `json:"events"`           // the oldest first
+	Rounds  []Column `json:"rounds,omitempty"` // the oldest first; see [Grid.Add]
 }
 
 // Patch updates a client's copy of a curve: everything from step From on is replaced by Stretches, each of which spans
@@ -52,6 +54,7 @@ type Patch struct {
 	From      uint64    `json:"from"`
 	Width     uint64    `json:"width"`
 	Stretches []Stretch `json:"stretches"`
+	Last      *float64  `json:"last,omitempty"` // the value at the curve's highest step, if that is known
 }
 
 // Add records the value x of the named metric at a step, t seconds after the job began. The first value of a new
@@ -118,6 +121,7 @@ func (h *History) Since(m Mark, source uint64) News {
 			n.Events = append(n.Events, e)
 		}
 	}
+	n.Rounds = h.rounds.since(m.Changes)
 	return n
 }
 
@@ -125,6 +129,7 @@ func (h *History) Since(m Mark, source uint64) News {
 func (h *History) Clone() *History {
 	c := *h
 	c.curves, c.events = maps.Clone(h.curves), slices.Clone(h.events)
+	c.rounds.Columns = slices.Clone(h.rounds.Columns)
 	for name, old := range h.curves {
 		one := *old
 		one.Stretches = slices.Clone(old.Stretches)
@@ -138,16 +143,17 @@ type stored struct {
 	Timeline uint64            `json:"timeline"`
 	Curves   map[string]*curve `json:"curves"`
 	Events   []Event           `json:"events"`
+	Rounds   []Column          `json:"rounds,omitempty"`
 }
 
 // MaxStored is the maximum size in bytes of the result of [History.Encode].
 const MaxStored = 64 << 10
 
-// Encode serializes the history into at most [MaxStored] bytes. It downsamples the longest curves and drops the oldest
-// events until the result fits. It does not modify h.
+// Encode serializes the history into at most [MaxStored] bytes. It drops the oldest rounds, downsamples the longest
+// curves and drops the oldest events until the result fits. It does not modify h.
 func (h *History) Encode() ([]byte, error) {
 	h = h.Clone()
-	s := stored{Timeline: h.timeline, Curves: h.curves, Events: h.events}
+	s := stored{Timeline: h.timeline, Curves: h.curves, Events: h.events, Rounds: h.rounds.Columns}
 	for {
 		var b bytes.Buffer
 		z := gzip.NewWriter(&b)
@@ -156,6 +162,10 @@ func (h *History) Encode() ([]byte, error) {
 		}
 		if b.Len() <= MaxStored {
 			return b.Bytes(), nil
+		}
+		if len(s.Rounds) > 0 {
+			s.Rounds = s.Rounds[(len(s.Rounds)+1)/2:]
+			continue
 		}
 		var longest *curve
 		for _, c := range s.Curves {
@@ -195,6 +205,9 @@ func DecodeHistory(b []byte) (*History, error) {
 	}
 	for _, e := range s.Events {
 		h.Note(e)
+	}
+	for _, c := range s.Rounds {
+		h.AddRound(c)
 	}
 	return h, nil
 }

@@ -1,6 +1,9 @@
 package watch
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Take applies the changes n from another history, which may be in another process, so that h mirrors it. If n.Whole is
 // set, h must be empty.
@@ -31,7 +34,7 @@ func (c *curve) replace(p Patch, change uint64) {
 	if i < 0 {
 		i = len(c.Stretches)
 	}
-	made := curve{Width: p.Width, Stretches: slices.Concat(c.Stretches[:i], p.Stretches), truncated: change}
+	made := curve{Width: p.Width, Stretches: slices.Concat(c.Stretches[:i], p.Stretches), Last: p.Last, truncated: change}
 	for j := i; j < len(made.Stretches); j++ {
 		made.Stretches[j].change = change
 	}
@@ -40,11 +43,11 @@ func (c *curve) replace(p Patch, change uint64) {
 	}
 }
 
-// Last returns the latest value of the named curve, which is the mean of its last bucket. ok is false if the curve has
-// no values.
+// Last returns the latest value of the named curve, or the mean of its last bucket if a rollback has removed that
+// value. ok is false if the curve has no values.
 func (h *History) Last(name string) (x float64, ok bool) {
 	if c := h.curves[name]; c != nil && len(c.Stretches) > 0 {
-		return c.Stretches[len(c.Stretches)-1].Mean, true
+		return *cmp.Or(c.Last, &c.Stretches[len(c.Stretches)-1].Mean), true
 	}
 	return 0, false
 }

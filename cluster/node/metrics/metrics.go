@@ -83,11 +83,16 @@ const (
 // New returns a recorder for a job whose files are in dir. It writes nothing until [Recorder.Open] is called.
 func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	if abs, err := filepath.Abs(dir); err == nil { // The status names the folder to processes that run elsewhere.
+		dir = abs
+	}
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
 		ranks: p.Ranks, stride: max(1, p.Stride), federated: p.Federated, draws: p.Clients > 0, known: slices.Clone(p.Measures), newest: map[string]float64{}}
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
-	if p.Stride > 0 { // The job is decentralized.
+	if p.Federated || p.Stride > 0 {
 		m.losing.Unit = "round"
+	}
+	if p.Stride > 0 { // The job is decentralized.
 		m.distances.nodes = p.Ranks
 	}
 	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
@@ -187,6 +192,7 @@ func (m *Recorder) Losses(step uint64, x []float64) {
 		m.losing.Add(at, l)
 		m.metricLocked(at, "loss", l)
 	}
+	m.flushIfEndedLocked()
 }
 
 // storedName is the name under which a worker's metric is recorded. The fields that every line of metrics.jsonl
@@ -218,6 +224,14 @@ func (m *Recorder) Named(step uint64, name string, x float64) {
 		m.newest[name] = x
 	}
 	m.metricLocked(step, name, x)
+	m.flushIfEndedLocked()
+}
+
+// flushIfEndedLocked writes the values that arrive after the job's end, for which no later value follows.
+func (m *Recorder) flushIfEndedLocked() {
+	if m.now.ended {
+		m.thin.flush(m.valueLocked)
+	}
 }
 
 // maxShown limits the metrics in the status of a job with registered clients, which report names of their own.
@@ -310,6 +324,7 @@ func (m *Recorder) SetStatus(s watch.Status) {
 	defer m.mu.Unlock()
 	if s.Ended() { // A reader of this status may stop the server before the next call of Progress.
 		m.rateShortRunLocked(s.Step)
+		m.thin.flush(m.valueLocked)
 	}
 	s.StepsPerSec, s.Made = m.now.rate, m.now.made
 	// Each step downloads the parameters once per worker.
@@ -340,7 +355,8 @@ func (m *Recorder) Rounds() (Times, Clients) {
 	return m.took, m.clients
 }
 
-// RoundClosed sets the time of a closed round, counts its clients' outcomes and appends it to the rounds file.
+// RoundClosed sets the time of a closed round, counts its clients' outcomes and appends it to the rounds file and the
+// history.
 func (m *Recorder) RoundClosed(r *watch.Round) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -349,6 +365,8 @@ func (m *Recorder) RoundClosed(r *watch.Round) {
 		m.clients.add(r.Clients[i].Outcome)
 	}
 	m.lineLocked(m.roundFile, r)
+	m.hist.AddRound(r.Column())
+	m.unkept = m.unkept || m.now.ended
 }
 
 // Happened timestamps an event, and adds it to the events file and the history.
@@ -419,6 +437,7 @@ func (m *Recorder) Continue(b []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hist = h
+	m.losing.Continue(h)
 	if before := time.Duration(h.Seconds() * float64(time.Second)); before > time.Since(m.start) { // the job ran on another server before
 		m.start = time.Now().Add(-before)
 	}

@@ -82,7 +82,7 @@ func TestManyMetricsAreThinned(t *testing.T) {
 	const names = 20_000
 	var thin thinned
 	lines := map[uint64]int{}
-	for step := uint64(lateStep); step <= lateStep+128; step += 16 {
+	for step := uint64(lateStep); step <= lateStep+144; step += 16 {
 		for i := range names {
 			thin.add(fmt.Sprint("grad_norm/layer", i), 1, step, 1, func(_ string, step uint64, _ float64) { lines[step]++ })
 		}
@@ -109,5 +109,20 @@ func TestEndlessNamesTakeLimitedMemoryAndLoseNoValue(t *testing.T) {
 	}
 	if len(thin.series) >= maxSeriesBytes/length || len(losses) != 2 || losses[1] != 2 {
 		t.Errorf("%d names are tracked, and the losses in the file are %v", len(thin.series), losses)
+	}
+}
+
+func TestLastValueIsNoMean(t *testing.T) {
+	for _, last := range []uint64{10_000, 20_003} { // A line is due at the first, and none at the second.
+		var thin thinned
+		lines := map[uint64][]float64{}
+		write := func(_ string, step uint64, x float64) { lines[step] = append(lines[step], x) }
+		for step := uint64(1); step <= last; step++ {
+			thin.add("loss", 1, step, float64(step), write)
+		}
+		thin.flush(write)
+		if got := lines[last]; len(got) != 1 || got[0] != float64(last) || len(lines[last-1]) != 1 {
+			t.Errorf("the last two of %d steps have the lines %v and %v", last, lines[last-1], got)
+		}
 	}
 }
