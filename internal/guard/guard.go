@@ -85,8 +85,10 @@ func (g *Guard) check(w http.ResponseWriter, r *http.Request) (int, string) {
 		w.WriteHeader(http.StatusSeeOther)
 		return http.StatusSeeOther, ""
 	}
-	if c, err := r.Cookie(cookie); err != nil || !same(c.Value, g.pass()) {
+	if c, err := r.Cookie(cookie); err != nil {
 		return http.StatusUnauthorized, "the token is missing: open the address with ?token=, as it was printed, or send it as a bearer"
+	} else if !same(c.Value, g.pass()) {
+		return http.StatusUnauthorized, "this port is served with a new token, as after a restart: open the address that was printed last"
 	}
 	return http.StatusOK, ""
 }

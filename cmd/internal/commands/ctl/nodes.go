@@ -16,8 +16,6 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/job"
-	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/watch"
 )
@@ -57,12 +55,12 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 		}
 		c.Seen, c.Wait = seen, 0
 	}
-	recs, servers, err := c.records(ctx)
+	recs, servers, leased, err := c.records(ctx)
 	if seen == nil {
 		if err != nil {
 			return err
 		}
-		nodes = leased(servers, recs)
+		nodes = leased
 	}
 	all := make([]listed, len(nodes))
 	for i, n := range nodes {
@@ -86,76 +84,41 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 		if n.Addr.IsValid() {
 			address, state = n.Addr.String(), fmt.Sprintf("%s for %s", n.State, watch.Span(n.Seconds))
 		}
-		if n.Unfit != "" {
-			state += ", unfit: " + n.Unfit
-		}
-		if n.Leaving {
-			state += ", leaving"
+		if condition := follow.Condition(admin.Server{Unfit: n.Unfit, Leaving: n.Leaving}); condition != "" {
+			state += ", " + condition
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Role, address, state, n.version(), n.hosts())
 	}
 	return errors.Join(w.Flush(), err)
 }
 
-// placedJob is a job's record with its current shard owners and coordinator, plus the placement of backup replicas.
-type placedJob struct {
-	*job.Record
-	now ledger.Placement
-}
-
-// records returns the jobs and the live servers from the coordination store.
-func (c *NodesCmd) records(ctx context.Context) (recs []placedJob, servers []admin.Server, err error) {
+// records returns the jobs and the live servers from the coordination store and, without gossip, the states of all servers.
+func (c *NodesCmd) records(ctx context.Context) (recs []follow.PlacedJob, servers []admin.Server, leased []gossip.Node, err error) {
 	if c.Seen != nil { // Gossip has already listed the processes, so do not wait for an absent broker.
 		limited, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		ctx = limited
 	}
-	err = c.WithAnyCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
-		var serr error
-		all, rerr := admin.Jobs(ctx, a)
-		for _, r := range all {
-			placed := placedJob{Record: r}
-			if s, err := admin.ReadDecided(ctx, a, r.Name, ledger.State{}); err == nil {
-				r.Owners, r.Coordinator = s.Sum().Or(r.Owners).Nodes(), cmp.Or(s.Sum().Leader, r.Coordinator)
-				placed.now = s.Sum().Placement
-			}
-			recs = append(recs, placed)
+	err = c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
+		if recs, servers, err = follow.Placements(ctx, a); err == nil && c.Seen == nil {
+			leased = follow.Leased(ctx, link.NATS(), servers, recs)
 		}
-		servers, serr = admin.Servers(ctx, a)
-		return cmp.Or(rerr, serr)
+		return err
 	})
 	if err != nil && c.Seen != nil {
 		err = fmt.Errorf("cannot list what the nodes host: %w", err)
 	}
-	return recs, servers, err
+	return recs, servers, leased, err
 }
 
-// leased builds the list of servers from the coordination store, for use without gossip. A server that holds a lease is
-// listed as alive. Any other server that a job is placed on is listed as dead.
-func leased(servers []admin.Server, recs []placedJob) []gossip.Node {
-	var all []gossip.Node
-	for _, s := range servers {
-		all = append(all, gossip.Node{Name: s.Name, Role: gossip.Server, State: gossip.Alive})
-	}
-	for _, r := range recs {
-		for _, name := range append([]string{r.Coordinator}, r.Owners...) {
-			if !slices.ContainsFunc(all, func(n gossip.Node) bool { return n.Name == name }) {
-				all = append(all, gossip.Node{Name: name, Role: gossip.Server, State: gossip.Dead})
-			}
-		}
-	}
-	slices.SortFunc(all, func(a, b gossip.Node) int { return strings.Compare(a.Name, b.Name) })
-	return all
-}
-
-func hosted(n gossip.Node, recs []placedJob) listed {
+func hosted(n gossip.Node, recs []follow.PlacedJob) listed {
 	l := listed{Node: n, Shards: map[string][]int{}, Backups: map[string][]int{}, Coordinates: []string{}}
 	for _, r := range recs {
 		for k, owner := range r.Owners {
 			if owner == n.Name {
 				l.Shards[r.Name] = append(l.Shards[r.Name], k)
 			}
-			if b, has := r.now.Backup(k); has && b.Node == n.Name {
+			if b, has := r.Now.Backup(k); has && b.Node == n.Name {
 				l.Backups[r.Name] = append(l.Backups[r.Name], k)
 			}
 		}

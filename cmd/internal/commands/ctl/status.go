@@ -107,6 +107,9 @@ func wordsOf(rec *job.Record) statusWords {
 	if rec != nil && rec.Spec.IsDecentralized() {
 		return statusWords{"round", "node"}
 	}
+	if rec != nil && rec.Spec.IsFederated() {
+		return statusWords{"round", "rank"}
+	}
 	return statusWords{"step", "rank"}
 }
 
@@ -193,7 +196,7 @@ func (c *StatusCmd) printSaved(s watch.Status, run *localrun.Run) error {
 	words := wordsOf(history.Record)
 	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d\n", s.Job, s.State, words.step, s.Step, s.Steps)
 	if s.Loss != 0 {
-		fmt.Fprintf(w, "progress\tloss %.4f\n", s.Loss)
+		fmt.Fprintf(w, "progress\tloss %s\n", measure.Number(s.Loss))
 	}
 	if s.State != watch.Finished {
 		fmt.Fprintf(w, "reason\t%s\n\tThe command that started the run resumes it.\n", s.Reason)
@@ -297,14 +300,13 @@ func (c *StatusCmd) printShard(w io.Writer, x watch.Shard) {
 // Suggested commands include the address of the broker that this command uses.
 func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 	hint := func(text, command string) {
-		if x := s.WaitingFor; command != "" && c.NamesCluster() && x != nil && command == x.Command {
-			command = c.WaitCommand(x, rec)
-		} else if command != "" && c.NamesCluster() {
-			command = c.Addressed(command)
+		if v := c.Complete(watch.Verdict{Hint: text, Command: command}, s, rec); text != "" {
+			fmt.Fprintf(w, "\t%s\n", strings.TrimSpace(v.Hint+" "+v.Command))
 		}
-		if text != "" {
-			fmt.Fprintf(w, "\t%s\n", strings.TrimSpace(text+" "+command))
-		}
+	}
+	if s.State == watch.Halted && rec != nil {
+		v := s.Verdict()
+		hint(v.Hint, v.Command)
 	}
 	if x := s.WaitingFor; x != nil {
 		since := "" // empty if the wait is unknown or has just begun
@@ -322,8 +324,8 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		hint("Start any broker that is down, and check that the brokers can reach each other's route ports.", "")
 	}
 	v, fewCopies := s.CopiesVerdict()
-	if !fewCopies && s.WaitingFor == nil && s.State != watch.Halted {
-		v = s.Verdict()
+	if x := s.Verdict(); !fewCopies && x.Level == watch.Late && (s.WaitingFor == nil || s.Moving == "") { // The rows above have the others.
+		v = x
 	}
 	if v.Level != watch.Fine {
 		fmt.Fprintf(w, "trouble\t%s\n", v.Text)
@@ -337,8 +339,10 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 		hint(x.Hint, "")
 	}
-	for _, verdict := range []func() (watch.Verdict, bool){s.AbsenceVerdict, s.ExcessVerdict, s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
-		if x, warns := verdict(); warns && x.Text != v.Text {
+	printed := map[string]bool{v.Text: true}
+	for _, verdict := range []func() (watch.Verdict, bool){s.AbsenceVerdict, s.VanishedVerdict, s.LossVerdict, s.ExcessVerdict, s.EmbeddingsVerdict, s.UnevenVerdict, s.UnreachableVerdict} {
+		if x, warns := verdict(); warns && !printed[x.Text] {
+			printed[x.Text] = true
 			fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 			hint(x.Hint, x.Command)
 		}

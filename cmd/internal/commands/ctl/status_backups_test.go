@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"tributary/cluster/gossip"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/watch"
@@ -37,8 +38,8 @@ func TestStatusShowsBackups(t *testing.T) {
 
 func TestNodesListsBackups(t *testing.T) {
 	a, b := ledger.Server{Node: "ps-1"}, ledger.Server{Node: "ps-2"}
-	j := placedJob{&job.Record{Name: "j", Owners: []string{"ps-1", "ps-1"}}, ledger.PlaceWithBackups([]ledger.Server{a, a}, []ledger.Server{b, b})}
-	l := hosted(gossip.Node{Name: "ps-2"}, []placedJob{j})
+	j := follow.PlacedJob{Record: &job.Record{Name: "j", Owners: []string{"ps-1", "ps-1"}}, Now: ledger.PlaceWithBackups([]ledger.Server{a, a}, []ledger.Server{b, b})}
+	l := hosted(gossip.Node{Name: "ps-2"}, []follow.PlacedJob{j})
 	if got, want := l.hosts(), "backups for 2 shards of j"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/frontend/webcmd"
 	"tributary/internal/shell"
@@ -14,7 +15,11 @@ func (u *Runner) watched(ctx context.Context, f func() error) error {
 	if !u.cmd.Web {
 		return f()
 	}
-	c, err := webcmd.ClusterSource(ctx, u.link)
+	broker := cli.Broker{NATS: u.cmd.NATS, Creds: u.cmd.Creds, Cluster: cli.Cluster{Token: u.cmd.Token}}
+	if u.broker != nil {
+		broker = cli.Broker{NATS: u.broker.URL()}
+	}
+	c, err := webcmd.ClusterSource(ctx, u.link, broker)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/watch"
@@ -30,63 +29,6 @@ const (
 	// LastTrials is how long a stopping search waits for its running trials.
 	LastTrials = 2 * time.Second
 )
-
-// WorkersHint returns a message that explains how to start workers for the job rec.
-func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
-	switch registered := rec.Spec.HasRegisteredClients(); {
-	case registered && rec.Spec.OwnWorkers():
-		return "s" + watch.OwnClients[1:]
-	case rec.Spec.HasSecureSum():
-		return "start a client at each site with: " + c.clientCommand(rec) + " --key SITE.key --roster FILE"
-	case registered:
-		return "start a client at each site with: " + c.clientCommand(rec)
-	case rec.Spec.HasOwnNodes():
-		return "s" + watch.OwnNodes[1:]
-	case rec.Spec.OwnWorkers():
-		return "s" + watch.OwnWorkers[1:]
-	}
-	if c.hasRoles() {
-		return fmt.Sprintf("start workers with: tributary worker run --job %s --creds NAME.creds%s (tributary keys DIR --add NAME creates the file)", rec.Name, CommandSuffix(rec.Spec))
-	}
-	return fmt.Sprintf("start workers with: tributary worker run --job %s %s%s", rec.Name, c.At(), CommandSuffix(rec.Spec))
-}
-
-// Addressed appends this cluster's connection flags to command, a command line to suggest to an administrator.
-func (c *ClusterFlags) Addressed(command string) string { return command + " " + c.At() }
-
-// WaitCommand returns a command line to suggest to the user, which provides what the job rec is waiting for (w). It
-// adds this cluster's connection flags, but for a worker it names NAME.creds, never the administrator's credentials.
-func (c *ClusterFlags) WaitCommand(w *watch.Wait, rec *job.Record) string {
-	switch startsWorker := w.Kind == watch.ForWorker || w.Kind == watch.ForStart; {
-	case startsWorker && rec.Spec.HasRegisteredClients():
-		return c.clientCommand(rec)
-	case startsWorker && c.hasRoles():
-		return w.Command + " --creds NAME.creds"
-	}
-	return c.Addressed(w.Command)
-}
-
-// clientCommand returns the command that starts a federated client. With --creds, the file supplies the client's name.
-func (c *ClusterFlags) clientCommand(rec *job.Record) string {
-	if c.hasRoles() {
-		return "tributary worker run --job " + rec.Name + " --data FILE --creds NAME.creds"
-	}
-	return c.Addressed("tributary worker run --job " + rec.Name + " --name SITE --data FILE")
-}
-
-// hasRoles reports whether workers and administrators of this cluster have different credentials files.
-func (c *ClusterFlags) hasRoles() bool {
-	file := c.CredsFile()
-	return file != nil && file.Role != ""
-}
-
-// CommandSuffix returns " -- COMMAND" for a worker's command line if the job is a search that tunes COMMAND, or "".
-func CommandSuffix(s *job.Spec) string {
-	if !s.Search.RunsCommand() {
-		return ""
-	}
-	return " -- " + shell.Join(s.Search.Command)
-}
 
 // WithCluster connects to the cluster, calls f with a context that expires after c.Timeout, and disconnects.
 // It refuses a cluster in which a server has another protocol than this program.

@@ -162,7 +162,7 @@ func appendRate(figures []string, perSecond float64, unit string) []string {
 func FormatMeasures(s *watch.Status) (loss, judged string) {
 	loss, judged = "loss not known yet", "not evaluated yet"
 	if s.Loss != 0 {
-		loss = fmt.Sprintf("loss %.4f", s.Loss)
+		loss = "loss " + measure.Number(s.Loss)
 	} else if s.Privacy != nil { // A job with differential privacy records no loss, so show its epsilon.
 		loss = fmt.Sprintf("epsilon %.3f", s.Privacy.Epsilon)
 	}

@@ -165,7 +165,7 @@ func (f *Flags) readAssignments(old job.Data) error {
 			return err
 		}
 		if f.File == "" { // The built-in job's name would be wrong for other data, so derive one from --data.
-			data = append(data, "name="+strconv.Quote(nameFrom(f.Data)))
+			data = append(data, "name="+strconv.Quote(NameFrom(f.Data)))
 		}
 		if old.Path != "" && data[0] != "data.name="+old.Name {
 			f.assignments = []string{"data.path="} // The job file's path belongs to another data set or format, so it is cleared.
@@ -223,8 +223,8 @@ func dataSets(data string) ([]string, error) {
 	return []string{"data.name=" + format, "data.path=" + string(path)}, err
 }
 
-// nameFrom derives a job's name from the name of its data file.
-func nameFrom(file string) string {
+// NameFrom derives a job's name from the name of its data file.
+func NameFrom(file string) string {
 	base, _, _ := strings.Cut(filepath.Base(file), ".")
 	name := strings.Trim(strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {

@@ -3,9 +3,11 @@ package web
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
+	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/fedopt"
 	"tributary/job"
 )
@@ -14,13 +16,25 @@ import (
 func about(s *job.Spec, parameters int) string {
 	model := modelOf(s)
 	if s.Data.Name != "" {
-		model += " on " + cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
+		model += " on " + dataOf(s)
 	}
 	parts := []string{model, ruleOf(s)}
 	if parameters > 0 {
 		parts = append(parts, fmt.Sprintf("%d parameters", parameters))
 	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", ")
+}
+
+// dataOf returns what a job learns from: its environment, file or built-in data set.
+func dataOf(s *job.Spec) string { return cmp.Or(s.World.Name, s.Data.Path, s.Data.Name) }
+
+// title returns the heading of the run's page: its job's name or, if that was derived from a data file's, the file's name.
+func (r *run) title() string {
+	name := cmp.Or(r.status.Job, r.job, r.id)
+	if r.spec.Data.Path != "" && name == jobflags.NameFrom(r.spec.Data.Path) {
+		return filepath.Base(r.spec.Data.Path)
+	}
+	return name
 }
 
 // modelOf returns the kind of a job's model with its hidden layers, such as "mlp 64-32".

@@ -3,9 +3,9 @@ package web
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,16 +13,31 @@ import (
 	"tributary/watch"
 )
 
-// Cluster gives access to the status of running jobs. Its methods are safe for concurrent use, and return soon after
-// ctx ends.
+// Cluster gives access to the status of running jobs. Its methods are safe for concurrent use, and return within a few
+// seconds.
 type Cluster interface {
-	// Records lists the jobs.
+	// Records lists the jobs. With an error, which may be [ErrNoBroker], it returns those that it has listed before.
 	Records(ctx context.Context) ([]*job.Record, error)
 	// Look returns a job's status, even if the job does not answer. If the cursor since is not nil, Look also returns
 	// the curve points and events added after that cursor, or nil if they are unknown.
 	Look(ctx context.Context, job string, since *watch.Mark) (watch.Status, *watch.News)
+	// Verdict returns the verdict of a status from Look, with a command that works for this cluster.
+	Verdict(s *watch.Status) watch.Verdict
 	// Processes lists the brokers and servers, or returns nil if they are unknown. The caller fills in [Process.Holds].
 	Processes(ctx context.Context) []Process
+}
+
+// ErrNoBroker means that the connection to the cluster's broker is down.
+var ErrNoBroker = errors.New("no connection to the broker")
+
+// unreadable explains an error of [Cluster.Records].
+func unreadable(err error) watch.Verdict {
+	if errors.Is(err, ErrNoBroker) {
+		return watch.Verdict{Level: watch.Stuck, Text: "The broker does not answer",
+			Hint: "This page's server has lost its connection to it, and keeps trying. If the broker is down, start it again with its --dir."}
+	}
+	return watch.Verdict{Level: watch.Stuck, Text: "The list of jobs cannot be read from the brokers' store",
+		Hint: "The store needs a majority of the brokers. For the exact error, list the jobs in a terminal."}
 }
 
 // Process is a broker or server of the cluster.
@@ -30,8 +45,9 @@ type Process struct {
 	Name    string  `json:"name"`
 	Role    string  `json:"role"`
 	Address string  `json:"address,omitempty"`
-	State   string  `json:"state"`             // alive, left, dead or silent
+	State   string  `json:"state"`             // alive, left, dead, silent or unknown
 	Seconds float64 `json:"seconds,omitempty"` // how long it has been in this state, if known
+	Remark  string  `json:"remark,omitempty"`  // whether a server is unfit or leaving
 	Holds   []held  `json:"holds"`
 }
 
@@ -74,7 +90,7 @@ func ask(ctx context.Context, c Cluster) ([]watch.Status, error) {
 }
 
 func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
 	var processes []Process
 	var wg sync.WaitGroup
@@ -84,7 +100,7 @@ func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
 	m := &clusterMessage{Nodes: holding(processes, all), Jobs: []jobView{}}
 	for i := range all {
 		x := &all[i]
-		v := jobView{Run: s.idOf(x), Say: x.Verdict(), Status: *x}
+		v := jobView{Run: s.idOf(x), Say: s.Cluster.Verdict(x), Status: *x}
 		v.Status.Shards = nil // Omit the shards from the message, because Status.Nodes lists them too.
 		m.Jobs = append(m.Jobs, v)
 	}
@@ -99,24 +115,15 @@ func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
 }
 
 // holding returns a sorted copy of processes with each server's Holds filled in from the given job statuses. A server
-// that appears in a status but not in processes is added.
+// that appears in a status but not in processes is added, with an unknown state.
 func holding(processes []Process, all []watch.Status) []Process {
 	processes = slices.Clone(processes)
 	for _, s := range all {
-		w := s.WaitingFor
 		for _, n := range s.Nodes {
-			if w != nil && (w.Kind == watch.ForServer || w.Kind == watch.ForCoordinator) && slices.Contains(w.Names, n.Name) {
-				// The job waits for this server, so ignore n.Alive: the coordinator's report may be outdated.
-				n.Alive, n.Silent = false, w.Seconds
-			}
 			i := slices.IndexFunc(processes, func(p Process) bool { return p.Name == n.Name })
 			if i < 0 {
 				i = len(processes)
-				p := Process{Name: n.Name, Role: "server", State: "alive"}
-				if !n.Alive {
-					p.State, p.Seconds = "silent", n.Silent
-				}
-				processes = append(processes, p)
+				processes = append(processes, Process{Name: n.Name, Role: "server", State: "unknown"})
 			}
 			processes[i].Holds = append(processes[i].Holds, held{Job: s.Job, Shards: n.Shards, Backups: n.Backups, Coordinates: n.Coordinates})
 		}
@@ -135,24 +142,31 @@ func holding(processes []Process, all []watch.Status) []Process {
 // sum returns the state of the cluster in one sentence.
 func sum(m *clusterMessage, err error) watch.Verdict {
 	if err != nil {
-		return watch.Verdict{Level: watch.Stuck, Text: "The broker does not answer", Hint: err.Error()}
+		return unreadable(err)
 	}
 	var away []string
+	alive := 0
 	for _, n := range m.Nodes {
 		if n.State == "dead" || n.State == "silent" {
 			away = append(away, n.Name)
+		} else if n.State == "alive" {
+			alive++
 		}
 	}
 	if len(away) > 0 {
-		return watch.Verdict{Level: watch.Stuck, Text: "No heartbeat: " + strings.Join(away[:min(len(away), 5)], ", "), Hint: "Start it again with its own --name and --dir, on any machine."}
+		return watch.Verdict{Level: watch.Stuck, Text: "No heartbeat: " + watch.List(away), Hint: "Start it again with its own --name and --dir, on any machine."}
 	}
 	running := 0
 	for i := range m.Jobs {
 		if x := &m.Jobs[i]; x.Say.Level != watch.Fine {
-			return watch.Verdict{Level: x.Say.Level, Text: x.Status.Job + ": " + x.Say.Text, Hint: x.Say.Hint}
+			return watch.Verdict{Level: x.Say.Level, Text: x.Status.Job + ": " + x.Say.Text, Hint: x.Say.Hint, Command: x.Say.Command}
 		} else if !x.Status.Ended() {
 			running++
 		}
 	}
-	return watch.Verdict{Level: watch.Fine, Text: fmt.Sprintf("All %d processes answer; %d of %d jobs running", len(m.Nodes), running, len(m.Jobs))}
+	some := "All"
+	if alive < len(m.Nodes) {
+		some = fmt.Sprint(alive, " of")
+	}
+	return watch.Verdict{Level: watch.Fine, Text: fmt.Sprintf("%s %d processes answer; %d of %d jobs running", some, len(m.Nodes), running, len(m.Jobs))}
 }

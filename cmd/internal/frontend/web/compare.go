@@ -26,6 +26,7 @@ type comparison struct {
 type meanCurve struct {
 	Width     uint64          `json:"width"`
 	Stretches []watch.Stretch `json:"stretches"`
+	Last      *float64        `json:"last,omitempty"` // the mean of the last values of the runs that reach the last interval
 }
 
 // runCurves holds the metrics of one run, and the curves of some of them.
@@ -182,6 +183,13 @@ func meanOf(runs []runCurves, name string) meanCurve {
 			s.T = max(s.T, c.Stretches[n-1].T)
 		}
 		c.Stretches = append(c.Stretches, s)
+	}
+	sum, n := 0.0, 0.0
+	for _, r := range runs {
+		if p := r.curves[name]; p.Last != nil && len(p.Stretches) > 0 && p.Stretches[len(p.Stretches)-1].From >= c.Stretches[len(c.Stretches)-1].From {
+			sum, n = sum+*p.Last, n+1
+			c.Last = new(sum / n)
+		}
 	}
 	return c
 }

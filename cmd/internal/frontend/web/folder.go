@@ -208,6 +208,7 @@ func (f *folder) end(over bool) end {
 	e.time = last.Written
 	switch {
 	case e.live:
+		e.Classified, e.Measures = nil, nil // Those of a resumed run are outdated.
 		e.State, e.Step, e.Seconds = watch.Running, max(last.Step, e.Step), last.Seconds
 	case e.State != "" && last.Step <= e.Step:
 		if st, err := os.Stat(filepath.Join(f.at(), rundir.SummaryFile)); err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/job"
+	"tributary/job/jobfile"
 	"tributary/measure"
 	"tributary/watch"
 )
@@ -23,6 +25,7 @@ type row struct {
 	State    string          `json:"state"`
 	Rule     string          `json:"rule,omitempty"`
 	Model    string          `json:"model,omitempty"`
+	Data     string          `json:"data,omitempty"`
 	Level    watch.Level     `json:"level"`
 	Accuracy float64         `json:"accuracy,omitempty"`
 	TestLoss float64         `json:"test_loss,omitempty"`
@@ -38,6 +41,10 @@ type row struct {
 	Fields  map[string]string `json:"fields,omitzero"`
 	Implied []string          `json:"implied,omitempty"` // those of Fields whose value follows from the strategy
 	Group   string            `json:"group,omitempty"`   // the ID of the runs that differ from this one only in seed and name
+	// Common holds the other job fields, for the filter. Most runs have the same ones, so only the first of them
+	// carries them, and Like is its index in the list.
+	Common map[string]string `json:"common,omitempty"`
+	Like   int               `json:"like"`
 
 	folder   *folder // nil for a job of the cluster
 	settings *settings
@@ -60,9 +67,10 @@ func (s *Server) list(ctx context.Context) []row {
 	s.jobFiles.dropUnused()
 	s.hookFiles.dropUnused()
 	s.lastRounds.dropUnused()
-	addFields(rows)
 	addGroups(rows)
-	s.rows, s.rowsAt = append(rows, s.clusterRows(ctx)...), time.Now()
+	rows = append(rows, s.clusterRows(ctx)...)
+	addFields(rows)
+	s.rows, s.rowsAt = rows, time.Now()
 	return s.rows
 }
 
@@ -79,7 +87,7 @@ func (s *Server) rowOf(f *folder) row {
 	settings = settings.withHooks(s.hookFiles.get(f, rundir.HooksFile, f.hooks))
 	r := row{ID: f.id, State: e.State, Level: levels[e.State], Accuracy: e.Value(measure.Accuracy), TestLoss: e.Value(measure.TestLoss),
 		Measures: e.AllMeasures(), Step: e.Step, Seconds: e.Seconds, Time: e.time, Curves: e.Step > 0, Rounds: e.rounds || settings.rounds,
-		Rule: settings.rule, Model: settings.model, folder: f, settings: &settings}
+		Rule: settings.rule, Model: settings.model, Data: settings.data, folder: f, settings: &settings}
 	if e.live {
 		sites := f.sites(true)
 		r.Level = sites.Level(time.Now())
@@ -99,7 +107,7 @@ func (s *Server) clusterRows(ctx context.Context) (rows []row) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second) // Other viewers get these rows, too.
 	defer cancel()
-	all, _ := ask(ctx, s.Cluster) // After an error the list has no jobs of the cluster.
+	all, _ := ask(ctx, s.Cluster) // After an error the list has the jobs that were known before.
 	records, _ := s.Cluster.Records(ctx)
 	for i := range all {
 		x := &all[i]
@@ -109,28 +117,33 @@ func (s *Server) clusterRows(ctx context.Context) (rows []row) {
 		known := &settings{}
 		if at := slices.IndexFunc(records, func(r *job.Record) bool { return r.Name == x.Job }); at >= 0 {
 			known = new(settingsOf(records[at].Spec))
+			if file, err := jobfile.Marshal(records[at].Spec); err == nil {
+				known.fields = parseSettings(file).fields
+			}
 		}
 		rows = append(rows, row{ID: jobID(x.Job), State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step,
-			Time: time.Now(), Curves: x.Step > 0, Rounds: known.rounds, Rule: known.rule, Model: known.model, settings: known})
+			Time: time.Now(), Curves: x.Step > 0, Rounds: known.rounds, Rule: known.rule, Model: known.model, Data: known.data, settings: known})
 	}
 	return rows
 }
 
-// addFields gives each row its values of the job fields in which the rows differ.
+// addFields gives each row its values of the job fields in which the rows differ, and of the others.
 func addFields(rows []row) {
 	jobs := make([]*settings, len(rows))
 	for i := range rows {
 		jobs[i] = rows[i].settings
 	}
 	paths := differingFields(jobs)
+	var carriers []int
 	for i := range rows {
 		r := &rows[i]
-		if r.settings.fields == nil {
+		if r.Like = i; r.settings.fields == nil {
 			continue
 		}
-		r.Fields = map[string]string{}
+		r.Fields, r.Common = map[string]string{}, map[string]string{}
 		for path, value := range r.settings.fields {
 			if _, differs := slices.BinarySearch(paths, path); !differs {
+				r.Common[path] = value
 				continue
 			}
 			r.Fields[path] = value
@@ -139,6 +152,11 @@ func addFields(rows []row) {
 			}
 		}
 		slices.Sort(r.Implied)
+		if at := slices.IndexFunc(carriers, func(j int) bool { return maps.Equal(rows[j].Common, r.Common) }); at >= 0 {
+			r.Like, r.Common = carriers[at], nil
+		} else {
+			carriers = append(carriers, i)
+		}
 	}
 }
 

@@ -91,10 +91,7 @@ const calm = 900 * time.Millisecond
 func (r *run) message(v *seen) (m message, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.spec == nil {
-		return m, false // the run has not been read yet
-	}
-	m = message{Judged: r.mainMeasure(), Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id),
+	m = message{Judged: r.mainMeasure(), Run: r.id, Name: r.title(),
 		About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
 		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status), Sites: r.sites.Sites}
 	if all := r.status.Measures; (r.spec.HasRegisteredClients() || r.spec.HasOwnNodes()) && len(all) > 0 { // Such clients choose their own metrics; use the first.
@@ -122,9 +119,9 @@ func (r *run) message(v *seen) (m message, ok bool) {
 		m.Results = results.table(r.rounds.clients)
 		v.results = results.version
 	}
-	m.Last = r.over || !m.Live && m.Reading == 1
-	ok = first || m.Live || m.Last != v.last.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading ||
-		m.Say != v.last.Say || m.Results != nil
+	m.Last = r.over // A run that has ended may be resumed.
+	ok = first || m.Live || m.Live != v.last.Live || m.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading ||
+		m.Say != v.last.Say || m.Status.Steps != v.last.Status.Steps || m.Results != nil
 	v.last = m
 	return m, ok
 }
@@ -154,10 +151,21 @@ func (r *run) unit() string {
 	return "step"
 }
 
+// liveVerdict returns the state of a run that is read from its cluster.
+func (r *run) liveVerdict() watch.Verdict {
+	switch s := &r.status; {
+	case r.unread != nil && s.WaitingFor == nil && (s.Ended() || s.State == watch.Unknown):
+		return unreadable(r.unread)
+	case s.State == watch.Unknown && s.WaitingFor == nil:
+		return watch.Verdict{Level: watch.Late, Text: "The cluster has no job " + s.Job}
+	}
+	return r.live.Verdict(&r.status)
+}
+
 // say returns the state of the run in one sentence.
 func (r *run) say() watch.Verdict {
 	if r.live != nil {
-		return r.status.Verdict()
+		return r.liveVerdict()
 	}
 	s, at := &r.status, fmt.Sprintf("%s %d", r.unit(), r.status.Step)
 	v := watch.Verdict{Level: watch.Fine}

@@ -3,6 +3,7 @@ package web
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"tributary/job"
 	"tributary/measure"
@@ -10,31 +11,19 @@ import (
 )
 
 const (
-	// maxSquares limits the squares that a page draws, one for each client in each round. The oldest rounds are dropped
-	// first.
-	maxSquares = 12 << 10
 	// maxPopulation limits the number of clients for which the page tracks whether a round has ever sampled them.
 	maxPopulation = 1 << 20
 	// someNever is the maximum number of never-sampled clients that the page lists by ID.
 	someNever = 20
 )
 
-// column is one round in the page's grid of sampled clients. Outcomes has a letter for each client: c (counted), e
-// (expected later), d (dropped) or r (refused).
-type column struct {
-	Round    uint64 `json:"round"`
-	Clients  []int  `json:"clients"`
-	Outcomes string `json:"outcomes"`
-}
-
-// rounds holds the latest rounds of a federated job, as read from its rounds.jsonl.
+// rounds holds the latest rounds of a federated job, as read from its rounds.jsonl or from its coordinator.
 type rounds struct {
 	tail
-	columns []column
-	squares int
+	grid    watch.Grid
 	newest  uint64
 	clients int
-	drawn   map[int]bool
+	drawn   map[int]bool // nil if the job's first rounds are unknown
 	results siteResults
 
 	consensus *watch.Consensus // the latest distances of simulated nodes
@@ -43,12 +32,12 @@ type rounds struct {
 
 // roundNews is an update for a page's grid of clients. It replaces the columns from round number From onward.
 type roundNews struct {
-	From    uint64   `json:"from"`
-	Most    int      `json:"most"` // the number of columns that the page keeps
-	Columns []column `json:"columns"`
-	Clients int      `json:"clients"` // the total number of clients
-	Never   int      `json:"never"`   // the number of clients that no round has sampled
-	Some    []int    `json:"some"`    // a few of those clients
+	From    uint64         `json:"from"`
+	Most    int            `json:"most"` // the number of columns that the page keeps
+	Columns []watch.Column `json:"columns"`
+	Clients int            `json:"clients"` // the total number of clients; 0 if it is unknown which were never sampled
+	Never   int            `json:"never"`   // the number of clients that no round has sampled
+	Some    []int          `json:"some"`    // a few of those clients
 }
 
 // read parses the new lines of rounds.jsonl. Each round adds a column to the grid, and its metrics to the curves in h.
@@ -88,19 +77,7 @@ func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) (anew bool) {
 		if x.Apart != nil { // Every node takes part in every round, so there is no grid.
 			return
 		}
-		c, outcomes := column{Round: x.Round, Clients: []int{}}, []byte{}
-		for _, d := range x.Clients {
-			if d.Client < 0 || d.Client >= min(r.clients, maxPopulation) {
-				continue
-			}
-			c.Clients, outcomes = append(c.Clients, d.Client), append(outcomes, letter(d.Outcome))
-			if r.drawn == nil {
-				r.drawn = map[int]bool{}
-			}
-			r.drawn[d.Client] = true
-		}
-		c.Outcomes = string(outcomes)
-		r.add(c)
+		r.add(x.Column(), r.clients)
 	})
 }
 
@@ -119,31 +96,39 @@ func (r *rounds) addClientValues(h *watch.History, x *watch.Round) {
 	}
 }
 
-func letter(outcome string) byte {
-	switch outcome {
-	case watch.Counted:
-		return 'c'
-	case watch.Expected: // The update may count in a later round.
-		return 'e'
-	case watch.Failed, watch.TooLate, watch.LeftOut:
-		return 'd'
+// add appends a round of a job with the given number of clients. A round with other clients, as in a damaged file,
+// stays empty.
+func (r *rounds) add(c watch.Column, clients int) {
+	if r.clients = clients; c.Round == 1 {
+		r.drawn = map[int]bool{}
 	}
-	return 'r'
+	if len(c.Outcomes) != len(c.Clients) || slices.ContainsFunc(c.Clients, func(i int) bool { return i < 0 || i >= clients }) {
+		c.Clients, c.Outcomes = []int{}, ""
+	}
+	for _, i := range c.Clients {
+		if r.drawn != nil && i < maxPopulation {
+			r.drawn[i] = true
+		}
+	}
+	r.grid.Add(c)
+	r.newest = c.Round
 }
 
-func (r *rounds) add(c column) {
-	if i := slices.IndexFunc(r.columns, func(old column) bool { return old.Round >= c.Round }); i >= 0 { // The round was repeated after a rollback.
-		for _, old := range r.columns[i:] {
-			r.squares -= len(old.Clients)
-		}
-		r.columns = r.columns[:i]
+// countAll adds the rounds up to the given one for a job that records none, because each waits for all its clients.
+func (r *rounds) countAll(clients int, upTo uint64) {
+	if clients < 1 || clients > maxPopulation || upTo == r.newest || upTo == 0 {
+		return
 	}
-	r.columns = append(r.columns, c)
-	r.squares += len(c.Clients)
-	r.newest = c.Round
-	for len(r.columns) > 1 && r.squares > maxSquares {
-		r.squares -= len(r.columns[0].Clients)
-		r.columns = slices.Delete(r.columns, 0, 1)
+	c := watch.Column{Clients: make([]int, clients), Outcomes: strings.Repeat("c", clients)}
+	for i := range c.Clients {
+		c.Clients[i] = i
+	}
+	if r.drawn == nil {
+		r.drawn = map[int]bool{}
+	}
+	fit := uint64(watch.MaxSquares / clients)
+	for c.Round = max(min(r.newest+1, upTo), upTo-min(upTo-1, fit)); r.newest != upTo; c.Round++ {
+		r.add(c, clients)
 	}
 }
 
@@ -152,11 +137,17 @@ func (r *rounds) since(round uint64, whole bool) *roundNews {
 	if whole {
 		round = 0
 	}
-	if r.newest == round {
+	if r.newest == round || r.newest == 0 {
 		return nil
 	}
-	i := slices.IndexFunc(r.columns, func(c column) bool { return c.Round > round })
-	n := &roundNews{From: round + 1, Most: len(r.columns), Columns: slices.Clone(r.columns[max(i, 0):]), Clients: r.clients, Some: []int{}}
+	round = min(round, r.newest-1) // The job may have rolled back.
+	all := r.grid.Columns
+	i := slices.IndexFunc(all, func(c watch.Column) bool { return c.Round > round })
+	n := &roundNews{From: round + 1, Most: len(all), Columns: slices.Clone(all[max(i, 0):]), Some: []int{}}
+	if r.drawn == nil {
+		return n
+	}
+	n.Clients = r.clients
 	for c := range min(r.clients, maxPopulation) {
 		if !r.drawn[c] {
 			if n.Never++; len(n.Some) < someNever {

@@ -29,12 +29,13 @@ type run struct {
 
 	mu         sync.Mutex // guards the fields below, and is held while reading files and querying the job
 	read       time.Time  // the time of the latest refresh
-	spec       *job.Spec
-	parameters int       // 0 if unknown
-	live       Cluster   // the cluster that runs the job; nil unless the job is known to run
-	hangUp     func()    // disconnects from that cluster; may be nil
-	sought     time.Time // the time of the latest attempt to connect to the run's cluster
-	source     uint64    // ID of history; changing it makes viewers receive all curves again
+	spec       *job.Spec  // empty while the job is unknown
+	unread     error      // why the cluster's jobs cannot be listed
+	parameters int        // 0 if unknown
+	live       Cluster    // the cluster that runs the job; nil unless the job is known to run
+	hangUp     func()     // disconnects from that cluster; may be nil
+	sought     time.Time  // the time of the latest attempt to connect to the run's cluster
+	source     uint64     // ID of history; changing it makes viewers receive all curves again
 	history    watch.History
 	mark       watch.Mark // cursor: how much of the running job's curves and events has been fetched
 	metrics    tail
@@ -48,7 +49,7 @@ type run struct {
 }
 
 func newRun(s *Server, f *folder, name string) *run {
-	r := &run{server: s, folder: f, job: name, source: rand.Uint64(), metrics: tail{name: rundir.MetricsFile}, events: tail{name: watch.EventsFile},
+	r := &run{server: s, folder: f, job: name, spec: &job.Spec{}, source: rand.Uint64(), metrics: tail{name: rundir.MetricsFile}, events: tail{name: watch.EventsFile},
 		rounds: rounds{tail: tail{name: rundir.RoundsFile}}}
 	if f == nil {
 		r.live = s.Cluster
@@ -77,17 +78,17 @@ func (r *run) look(ctx context.Context, brief, last bool) {
 	} else {
 		r.status = r.left()
 	}
+	if r.spec.IsFederated() && !r.spec.Draws() && r.rounds.size == 0 && !brief {
+		r.rounds.countAll(r.spec.Federated.Clients, r.status.Step)
+	}
 	r.read = time.Now()
 }
 
 func (r *run) readFolder(brief bool) {
-	if r.spec == nil {
-		r.spec = readSpec(r.folder)
-		r.job = r.spec.Name
-	}
-	if r.spec.CallsClients() && r.live == nil { // A resume may give a study more rounds and sites.
+	if r.live == nil { // A resume may change the job.
 		r.spec = cmp.Or(r.jobFiles.get(r.folder, r.folder.jobSource(), func() *job.Spec { return readSpec(r.folder) }), r.spec)
 		r.jobFiles.dropUnused()
+		r.job = cmp.Or(r.spec.Name, r.job)
 	}
 	r.end = r.folder.end(r.over)
 	r.sites = r.folder.sites(r.end.live)
@@ -156,15 +157,10 @@ func (r *run) forget() {
 
 // ask queries the running job for its status. It also fetches the job's curves, unless the run has them in local files.
 func (r *run) ask(ctx context.Context, brief bool) {
-	if r.spec == nil || r.parameters == 0 {
-		recs, _ := r.live.Records(ctx) // An error is treated as if the job did not exist yet.
-		i := slices.IndexFunc(recs, func(rec *job.Record) bool { return rec.Name == r.job })
-		if i < 0 {
-			r.status = watch.Status{Job: r.job, State: watch.Unknown}
-			return
-		}
-		r.spec = recs[i].Spec
-		r.parameters = count(recs[i])
+	var recs []*job.Record
+	recs, r.unread = r.live.Records(ctx)
+	if i := slices.IndexFunc(recs, func(rec *job.Record) bool { return rec.Name == r.job }); i >= 0 {
+		r.spec, r.parameters = recs[i].Spec, count(recs[i])
 	}
 	var since *watch.Mark
 	if r.folder == nil && !brief {
@@ -175,9 +171,12 @@ func (r *run) ask(ctx context.Context, brief bool) {
 	if since != nil && news != nil {
 		if news.Whole {
 			r.source++
-			r.history = watch.History{}
+			r.history, r.rounds = watch.History{}, rounds{}
 		}
 		r.history.Take(news)
+		for _, c := range news.Rounds {
+			r.rounds.add(c, r.spec.Federated.Clients)
+		}
 		r.mark = news.Next
 	}
 }

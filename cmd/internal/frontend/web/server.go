@@ -117,8 +117,6 @@ func (s *Server) jobOf(ctx context.Context, id string) string {
 	if !ok || s.Cluster == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
 	recs, err := s.Cluster.Records(ctx)
 	if err == nil && !slices.ContainsFunc(recs, func(r *job.Record) bool { return r.Name == name }) {
 		return ""
@@ -167,9 +165,10 @@ func (s *Server) use(ctx context.Context, id string) (r *run, done func()) {
 // exist.
 func (s *Server) serveOverview(w http.ResponseWriter, r *http.Request) {
 	overview := struct {
-		Home    string `json:"home"`
-		Runs    int    `json:"runs"`
-		Cluster bool   `json:"cluster"`
+		Home    string        `json:"home"`
+		Runs    int           `json:"runs"`
+		Cluster bool          `json:"cluster"`
+		Trouble watch.Verdict `json:"trouble,omitzero"` // why the jobs of the cluster are unknown
 	}{Cluster: s.Cluster != nil}
 	found := s.folders()
 	overview.Runs = len(found)
@@ -179,9 +178,10 @@ func (s *Server) serveOverview(w http.ResponseWriter, r *http.Request) {
 		}
 	} else {
 		if s.Cluster != nil {
-			ctx, cancel := context.WithTimeout(r.Context(), time.Second)
-			defer cancel()
-			recs, _ := s.Cluster.Records(ctx) // After an error the page shows no jobs of the cluster.
+			recs, err := s.Cluster.Records(r.Context())
+			if err != nil {
+				overview.Trouble = unreadable(err)
+			}
 			overview.Runs += len(recs)
 			if len(recs) == 1 {
 				overview.Home = jobID(recs[0].Name)
@@ -236,5 +236,5 @@ func (r *run) brief() (part float64, text string, level watch.Level) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	part = float64(r.status.Step) / float64(max(r.status.Steps, 1))
-	return part, fmt.Sprintf("%d %% %s", int(100*min(part, 1)), r.status.Job), r.say().Level
+	return part, fmt.Sprintf("%d %% %s", int(100*min(part, 1)), r.title()), r.say().Level
 }

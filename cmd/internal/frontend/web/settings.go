@@ -26,17 +26,17 @@ const (
 
 // settings are the fields of a run's job file. The zero value stands for a file that is missing or damaged.
 type settings struct {
-	fields      map[string]string // by dotted path
-	experiment  string            // a digest of all fields but seed and name
-	strategy    string            // the strategy of a federated job, whatever its hooks do
-	rule, model string            // see [ruleOf] and [modelOf]
-	rounds      bool              // The job counts rounds instead of steps.
-	measures    []measure.Measure // what an evaluation of the job's model reports
+	fields            map[string]string // by dotted path
+	experiment        string            // a digest of all fields but seed and name
+	strategy          string            // the strategy of a federated job, whatever its hooks do
+	rule, model, data string            // see [ruleOf], [modelOf] and [dataOf]
+	rounds            bool              // The job counts rounds instead of steps.
+	measures          []measure.Measure // what an evaluation of the job's model reports
 }
 
 // settingsOf returns the settings of a job, without its fields.
 func settingsOf(s *job.Spec) settings {
-	return settings{rule: ruleOf(s), model: modelOf(s), rounds: countsRounds(s), measures: s.Measures()}
+	return settings{rule: ruleOf(s), model: modelOf(s), data: shortened(dataOf(s)), rounds: countsRounds(s), measures: s.Measures()}
 }
 
 // parseSettings reads a job file. It has the fields that the file has, and also the strategy of a federated job.

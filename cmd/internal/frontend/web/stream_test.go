@@ -45,6 +45,8 @@ func (f *fake) Look(_ context.Context, _ string, since *watch.Mark) (watch.Statu
 	return f.status, &n
 }
 
+func (f *fake) Verdict(s *watch.Status) watch.Verdict { return s.Verdict() }
+
 func (f *fake) Processes(context.Context) []Process { return nil }
 
 func serve(t *testing.T, s *Server) string {
@@ -145,7 +147,11 @@ func TestEndOfRun(t *testing.T) {
 	next()
 	<-ended
 	next = listen(t, t.Context(), address+"/stream?run=run")
-	if m := next(); m.Say.Text != "Finished after 7 steps, with a test accuracy of 90.00 %" || !m.Last {
+	m := next()
+	for !m.Last {
+		m = next()
+	}
+	if m.Say.Text != "Finished after 7 steps, with a test accuracy of 90.00 %" {
 		t.Errorf("the last message: %+v", m.Say)
 	}
 	if m := next(); m != nil {

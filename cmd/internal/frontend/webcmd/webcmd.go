@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/guard"
@@ -117,7 +118,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 			return err
 		}
 		defer link.Close() // The error does not matter, because the connection only reads.
-		if s.Cluster, err = ClusterSource(ctx, link); err != nil {
+		if s.Cluster, err = ClusterSource(ctx, link, c.Broker); err != nil {
 			return err
 		}
 	}
@@ -143,11 +144,12 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 		if cmp.Or(err, perr) != nil {
 			return nil, nil
 		}
-		link, err := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}.Connect(ctx, "tributary web", log)
+		broker := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}
+		link, err := broker.Connect(ctx, "tributary web", log)
 		if err != nil {
 			return nil, nil
 		}
-		c, err := ClusterSource(ctx, link)
+		c, err := ClusterSource(ctx, link, broker)
 		if err != nil {
 			link.Close()
 			return nil, nil
@@ -156,11 +158,12 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 	}
 }
 
-// ClusterSource returns a [web.Cluster] that queries the jobs of the cluster behind link.
-func ClusterSource(ctx context.Context, link *cli.Link) (web.Cluster, error) {
+// ClusterSource returns a [web.Cluster] that queries the jobs of the cluster behind link. The commands that the page
+// suggests reach the cluster by the flags in broker.
+func ClusterSource(ctx context.Context, link *cli.Link, broker cli.Broker) (web.Cluster, error) {
 	a, err := link.Authority(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &asked{link: link, auth: a, pollers: map[string]*jobPoller{}}, nil
+	return &asked{link: link, auth: a, flags: follow.ClusterFlags{Broker: broker}, pollers: map[string]*jobPoller{}}, nil
 }

@@ -301,7 +301,7 @@ func (l *launcher) invite() {
 }
 
 func (l *launcher) servePage(ctx context.Context) (*webcmd.Page, error) {
-	jobs, err := webcmd.ClusterSource(ctx, l.cluster.link)
+	jobs, err := webcmd.ClusterSource(ctx, l.cluster.link, l.cluster.access)
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func (m *listed) startReports() (stop func(), err error) {
 
 // showCluster connects the page to the machine's broker and server.
 func (m *listed) showCluster(ctx context.Context) error {
-	jobs, err := webcmd.ClusterSource(ctx, m.cluster.link)
+	jobs, err := webcmd.ClusterSource(ctx, m.cluster.link, m.cluster.access)
 	if err == nil {
 		m.page.live.Store(&liveSource{jobs, &m.node})
 	}
@@ -94,6 +94,14 @@ func (p *pageSource) Look(ctx context.Context, name string, since *watch.Mark) (
 	s, news := live.Look(ctx, name, since)
 	absence.AddTo(&s)
 	return s, news
+}
+
+// Verdict implements [web.Cluster].
+func (p *pageSource) Verdict(s *watch.Status) watch.Verdict {
+	if live := p.live.Load(); live != nil {
+		return live.Verdict(s)
+	}
+	return s.Verdict()
 }
 
 // Processes returns the cluster's processes, if they are known.

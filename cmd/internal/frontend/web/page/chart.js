@@ -1,10 +1,10 @@
 // A chart of curves on a canvas. A curve is stretches of steps, each with its least,
 // greatest and mean value: the band and the line. None is left out, so a single spike
 // among all steps stays visible, and nothing here grows with the length of a run.
-import { el, fill, text, color, int, short, span, valued } from './dom.js';
+import { el, fill, text, color, int, exact, span, valued, option, choose } from './dom.js';
 
 const [FROM, TIME, N, MIN, MAX, MEAN] = [0, 1, 2, 3, 4, 5]; // of a stretch
-const font = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
+export const font = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
 const spans = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
 
 // Charts that share a cursor show the values of the same moment.
@@ -14,13 +14,13 @@ export class Cursor {
 }
 
 export class Chart {
-  // options: format of values, tick of the axis, height, wide and zero (may the axis be
-  // logarithmic, must it show 0), time (over seconds, not steps), cursor, unit of steps.
+  // options: format of values, tick of the axis, height, scaleName (under which the address keeps whether the axis is
+  // logarithmic; without one it is linear), log (the default for that), zero (the axis must show 0), time (over seconds, not steps), cursor, unit of steps.
   constructor(title, options) {
-    Object.assign(this, { curves: [], marks: [], log: null, tick: short, unit: 'step' }, options);
+    Object.assign(this, { curves: [], marks: [], log: null, tick: exact, unit: 'step' }, options);
     this.canvas = el('canvas', { tabindex: 0, role: 'img', class: options.height });
     this.value = el('output', {});
-    this.scale = options.wide ? el('button', { type: 'button', title: 'logarithmic axis', onclick: () => { this.log = !this.isLog; this.draw(); } }, 'log') : null;
+    this.scale = this.scaleName ? el('button', { type: 'button', title: 'logarithmic axis', onclick: () => { choose({ [this.scaleName]: this.isLog ? 'linear' : 'log' }); this.draw(); } }, 'log') : null;
     this.head = el('h2', {}, title);
     this.key = el('p', { class: 'key' });
     this.box = el('section', { class: 'card chart' }, el('header', {}, this.head, this.value, this.scale), this.canvas, this.key);
@@ -46,7 +46,7 @@ export class Chart {
     this.title = text(m.title);
     if (this.head.textContent !== this.title) this.head.textContent = this.title;
     this.format = (x) => valued(x, m);
-    this.tick = m.unit === '%' ? (x) => +(100 * x).toFixed(1) + ' %' : short;
+    this.tick = m.unit === '%' ? (x) => exact(100 * x) + ' %' : exact;
   }
   set(curves, marks = []) { this.curves = curves; this.marks = marks; this.draw(); }
   // stress fades all curves but the one with this ID, if there is one.
@@ -86,7 +86,7 @@ export class Chart {
     if (!curves.length) { g.fillStyle = color('--soft'); g.textAlign = 'center'; g.fillText('not measured yet', W / 2, H / 2); return { curves, to }; }
     const lo = 0;
     hi ||= 1;
-    const log = !!this.scale && least < Infinity && min >= 0 && (this.log ?? max > 30 * least);
+    const log = !!this.scale && least < Infinity && min >= 0 && ({ log: true, linear: false }[option(this.scaleName)] ?? this.log ?? max > 30 * least);
     if (log) min = least; else if (this.zero) min = Math.min(0, min);
     if (!(max > min)) { const d = Math.abs(max) * 0.1 || 1; min -= this.zero ? 0 : d; max += d; }
     const f = log ? Math.log : (v) => v, ticks = log && max > 5 * min ? powers(min, max) : steps(min, max, H > 200 ? 6 : 3), bottom = H - 22, top = 8;
@@ -97,11 +97,10 @@ export class Chart {
     g.textAlign = 'right'; g.textBaseline = 'middle';
     for (const t of ticks) { const y = Math.round(Y(t)) + 0.5; line(g, left, y, right, y); g.fillText(this.tick(t), left - 8, y); }
     g.textAlign = 'center'; g.textBaseline = 'alphabetic';
-    const name = this.time ? span : int, many = Math.max(2, Math.floor((right - left) / 90));
-    for (const t of this.time ? seconds(hi, many) : steps(lo, hi, many)) {
-      if (!this.time && t % 1) continue;
-      const w = g.measureText(name(t)).width / 2;
-      g.fillText(name(t), Math.min(right - w, Math.max(left + w, X(t))), H - 4);
+    const many = Math.max(2, Math.floor((right - left) / 90));
+    for (const [t, name] of this.time ? times(hi, many) : steps(lo, hi, many).filter(Number.isInteger).map((t) => [t, int(t)])) {
+      const w = g.measureText(name).width / 2;
+      g.fillText(name, Math.min(right - w, Math.max(left + w, X(t))), H - 4);
     }
     for (const m of this.marks) {
       const x = Math.round(X(this.time ? this.when(m.step) : m.step)) + 0.5;
@@ -127,15 +126,16 @@ export class Chart {
     return { curves, X, Y, top, bottom, left, right, lo, hi, to, isLog: log };
   }
 
-  // read says in words what the curve shows: at its end, or at the cursor.
+  // read says in words what the curve shows: its last value, or the mean of the stretch at the cursor.
   read(found, at = null) {
+    const value = ([k, p]) => this.format(at === null ? k.last ?? p[3] : p[3]);
     let say = '';
     if (found.length === 1 && !found[0][0].name) {
       const p = found[0][1], s = p[4];
-      say = this.format(at === null ? this.now ?? p[3] : p[3]);
+      say = value(found[0]);
       if (at !== null) say += (p[1] < p[2] ? ` (${this.format(p[1])} to ${this.format(p[2])})` : '') + (this.time ? ` after ${span(s[TIME])}` : ` at ${this.unit} ${int(s[FROM])}`);
     } else if (at !== null) say = this.time ? `after ${span(at)}` : `at ${this.unit} ${int(at)}`;
-    const named = found.filter(([k]) => k.name).map(([k, p]) => [k.color, text(k.name, 60), this.format(p[3])]);
+    const named = found.filter(([k]) => k.name).map((x) => [x[0].color, x[0].name, value(x)]);
     fill(this.key, named, () => named.map(([shade, name, value]) => {
       const dot = el('i', { class: 'dot' });
       dot.style.background = `var(${shade})`;
@@ -169,7 +169,12 @@ function steps(min, max, many) {
   for (let i = Math.ceil(min / d - 1e-6); i * d <= max + d * 1e-6; i++) out.push(+(i * d).toPrecision(12));
   return out.length > 1 || many > 9 ? out : steps(min, max, many + 1); // one line says nothing
 }
-function seconds(max, many) { const d = spans.find((s) => max / s < many + 1) || 86400 * Math.ceil(max / 86400 / many); return Array.from({ length: Math.floor(max / d) + 1 }, (_, i) => i * d); }
+// times returns the ticks of a time axis with their labels, in a unit that makes them whole numbers.
+function times(max, many) {
+  const d = spans.find((s) => max / s < many + 1) || 86400 * Math.ceil(max / 86400 / many);
+  const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'min'], [1, 's']].find(([s]) => d >= s);
+  return Array.from({ length: Math.floor(max / d) + 1 }, (_, i) => [i * d, `${i * d / size} ${unit}`]);
+}
 function powers(min, max) {
   const out = [], fine = max / min < 300 ? [1, 2, 5] : [1];
   for (let e = Math.floor(Math.log10(min)); e <= Math.log10(max); e++) for (const m of fine) { const v = +(m * 10 ** e).toPrecision(3); if (v >= min && v <= max) out.push(v); }

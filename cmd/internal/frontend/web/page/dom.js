@@ -41,14 +41,19 @@ export const int = (n) => Math.round(n).toLocaleString('en').replaceAll(',', thi
 export const percent = (x, digits = 2) => (100 * x).toFixed(digits) + thin + '%';
 // whole rounds down: a job is at 100 % when it has made the last step.
 export const whole = (part, digits = 0) => (Math.floor((100 * Math.min(1, Math.max(0, part || 0)) + 1e-9) * 10 ** digits) / 10 ** digits).toFixed(digits) + thin + '%';
-export const short = (x) => {
-  const a = Math.abs(x);
-  return x === 0 ? '0' : a >= 1e5 || a < 1e-3 ? x.toExponential(1).replace('.0e', 'e').replace('e+', 'e') : String(+x.toPrecision(3));
-};
-export const figure = (x) => (Math.abs(x) >= 1000 || (x !== 0 && Math.abs(x) < 0.001) ? short(x) : x.toFixed(4));
+const number = (x, digits) => x.toLocaleString('en', digits).replaceAll(',', thin).replace('E', 'e');
+const extreme = (x, least, most) => x !== 0 && (Math.abs(x) < least || Math.abs(x) >= most);
+// exact writes a round number with all its digits, so that the labels of an axis differ.
+export const exact = (x) => number(x, { maximumSignificantDigits: 12, notation: extreme(x, 1e-4, 1e10) ? 'scientific' : 'standard' });
+// figure writes a result with the digits that the terminal prints; see measure.Number.
+export function figure(x) {
+  if (extreme(x, 1e-4, 1e12)) return number(x, { minimumSignificantDigits: 4, maximumSignificantDigits: 4, notation: 'scientific' });
+  if (extreme(x, 0.01, Infinity)) return x.toPrecision(4);
+  return number(x, Math.abs(x) < 1000 ? { minimumFractionDigits: 4, maximumFractionDigits: 4 } : { maximumFractionDigits: Math.abs(x) < 1e6 ? 4 : 0 });
+}
 // valued is a value of a measure, which has a unit.
 export const valued = (x, { unit }) => (unit === '%' ? percent(x) : unit ? x.toFixed(1) + thin + unit : figure(x));
-export const rate = (x) => (x >= 100 ? int(x) : x.toFixed(x >= 10 ? 0 : 1));
+export const rate = (x) => (x >= 100 ? int(x) : x >= 1 || !x ? x.toFixed(x >= 10 ? 0 : 1) : x.toPrecision(2));
 
 export function span(s) {
   if (!isFinite(s)) return '';
@@ -61,6 +66,15 @@ export function ago(time) {
   const s = (Date.now() - new Date(time)) / 1000;
   if (isNaN(s)) return '';
   return s < 5 ? 'just now' : (s < 60 ? 5 * Math.floor(s / 5) + ' s' : span(s)) + ' ago';
+}
+
+// The address keeps the viewer's choices. option reads one, and choose replaces some, and perhaps the path.
+const address = () => [location.hash.split('?')[0], new URLSearchParams(location.hash.split('?')[1])];
+export const option = (name) => address()[1].get(name) ?? '';
+export function choose(options, path = address()[0]) {
+  const query = address()[1];
+  for (const [name, value] of Object.entries(options)) value ? query.set(name, value) : query.delete(name);
+  history.replaceState(null, '', path + (query.size ? '?' + query : ''));
 }
 
 // command is a line for a shell, with a button that copies it.

@@ -1,5 +1,5 @@
 // Files that the user takes along: the table as CSV, and a chart as SVG.
-import { el, svg, text } from './dom.js';
+import { el, svg } from './dom.js';
 import { isNumber } from './study.js';
 
 export function save(name, type, content) {
@@ -43,14 +43,14 @@ class Recorder {
 // chartAsSVG draws a chart with its title, axis label and legend, in the light colours.
 export function chartAsSVG(chart, axis) {
   const paper = document.body.appendChild(el('i', { class: 'paper' })), color = (name) => getComputedStyle(paper).getPropertyValue(name).trim();
-  const W = 640, H = 340, shown = chart.curves.filter((k) => k.stretches.length), height = H + 72 + 18 * shown.length;
+  const shown = chart.curves.filter((k) => k.stretches.length), W = Math.max(640, ...shown.map((k) => 200 + 6.5 * k.name.length)), H = 340, height = H + 72 + 18 * shown.length;
   const plot = svg('g', { transform: 'translate(12 34)' }), ink = color('--ink');
   chart.plot(new Recorder(plot, chart.canvas.getContext('2d')), W - 24, H, color);
   const root = svg('svg', { viewBox: `0 0 ${W} ${height}`, width: W, height, 'font-family': 'Helvetica, Arial, sans-serif', 'font-size': 12 },
     svg('rect', { width: W, height, fill: '#fff' }), svg('text', { x: 12, y: 22, 'font-size': 14, 'font-weight': 'bold', fill: ink }, chart.title), plot,
     svg('text', { x: W / 2, y: H + 50, 'text-anchor': 'middle', fill: color('--soft') }, axis),
     shown.flatMap((k, i) => [svg('rect', { x: 12, y: H + 64 + 18 * i, width: 16, height: 4, fill: color(k.color) }),
-      svg('text', { x: 34, y: H + 70 + 18 * i, fill: ink }, text(k.name, 70) + (k.runs > 1 ? ` (mean and range of ${k.runs} runs)` : ''))]));
+      svg('text', { x: 34, y: H + 70 + 18 * i, fill: ink }, k.name + (k.runs > 1 ? ` (mean and range of ${k.runs} runs)` : ''))]));
   paper.remove();
   return new XMLSerializer().serializeToString(root);
 }

@@ -1,6 +1,6 @@
 // The page of one run: how far it is, whom it waits for, its curves, the river and what
 // happened.
-import { el, fill, card, command, text, int, valued, whole, figure, rate, span, ago } from './dom.js';
+import { el, fill, card, text, int, valued, whole, figure, rate, span, ago } from './dom.js';
 import { Chart, Cursor } from './chart.js';
 import { Run, Stream, Sentence, tab, link } from './stream.js';
 import { river } from './river.js';
@@ -12,7 +12,7 @@ const drawn = { silent: true, halt: true, failover: true, rollback: false, move:
 
 export function jobPage(main, id) {
   const run = new Run(id), cursor = new Cursor(), say = new Sentence();
-  const loss = new Chart('training loss', { height: 'tall', format: figure, wide: true, cursor });
+  const loss = new Chart('training loss', { height: 'tall', format: figure, scaleName: 'loss', cursor });
   const judged = new Chart('', { height: 'low', format: figure, cursor });
   const speed = new Chart('steps per second', { height: 'low', format: rate, zero: true, time: true });
   const top = el('section', { class: 'card top' }), learners = card(), clients = card(), tables = card(), metrics = card(), flow = card(), events = card(), places = card();
@@ -32,24 +32,26 @@ export function jobPage(main, id) {
     bar.setAttribute('aria-valuenow', Math.floor(100 * part));
     const recent = (run.curves.steps_per_second?.stretches || []).slice(-8), pace = recent.reduce((a, x) => a + x[5], 0) / recent.length || s.steps_per_second;
     const stuck = m.say.level === 'stuck', left = going && !stuck && pace > 0 && s.steps > s.step && span((s.steps - s.step) / pace);
-    const list = [[`${int(s.step)} of ${int(s.steps)}`, unit + 's'], [left, 'left'], [going && rate(stuck ? 0 : s.steps_per_second || 0), unit + 's/s'], [m.seconds && (m.seconds < 10 ? m.seconds.toFixed(1) + ' s' : span(m.seconds)), 'long'],
+    const now = stuck ? 0 : s.steps_per_second || 0;
+    const list = [[`${int(s.step)} of ${int(s.steps)}`, unit + 's'], [left, 'left'], [going && rate(now), unit + 's/s'], [m.seconds && (m.seconds < 10 ? m.seconds.toFixed(1) + ' s' : span(m.seconds)), 'long'],
       [s.loss && figure(s.loss), 'loss'], ...(s.measures || []).slice(0, 2).map((x) => [valued(x.value, x), x.title]), [s.checkpoint && int(s.checkpoint), 'latest checkpoint']];
     fill(facts, list, () => list.filter((f) => f[0]).map(([v, k]) => el('span', {}, el('b', {}, v), ' ' + k)));
-    say.say(m.say.level, text(m.say.text), m.say.hint ? text(m.say.hint) : '', m.say.command ? command(m.say.command) : '');
-    link(m.last ? '' : m.live ? 'live' : '', m.reading < 1 ? `reading, ${whole(m.reading)}` : m.last && m.live ? 'ended just now' : !m.live ? 'as it was left' : s.age_seconds > 2.5 ? `as of ${span(s.age_seconds)} ago` : 'live');
+    say.say(m.say);
+    link(m.live && !m.last ? 'live' : '', m.reading < 1 ? `reading, ${whole(m.reading)}` : m.last && m.live ? 'ended just now' : !m.live ? 'as it was left' : s.age_seconds > 2.5 ? `as of ${span(s.age_seconds)} ago` : 'live');
     tab({ part, text: `${whole(part)} ${text(m.name, 60)}`, level: m.say.level });
 
     const marks = run.events.filter((e) => e.kind in drawn && e.step > 0).map((e) => ({ step: e.step, bad: drawn[e.kind] }));
     judged.of(m.judged);
     speed.title = speed.head.textContent = unit + 's per second';
     bar.ariaLabel = unit + 's made';
-    loss.now = s.loss || undefined; // The header shows the same value, whereas the curve ends with a mean of several steps.
-    for (const [chart, name] of [[loss, 'loss'], [judged, m.judged.name], [speed, 'steps_per_second']]) {
+    // The charts show the same last values as the header. A run's final evaluation may come after its curve has ended.
+    const result = s.measures?.find((x) => x.name === m.judged.name)?.value;
+    for (const [chart, name, last] of [[loss, 'loss', s.loss], [judged, m.judged.name, result], [speed, 'steps_per_second', going ? now : null]]) {
+      const curve = run.curves[name];
       chart.unit = unit;
-      chart.set(run.curves[name] ? [run.curves[name]] : [], marks);
+      chart.set(curve ? [{ ...curve, last: last ?? curve.last }] : [], marks);
     }
     speed.when = (step) => { const c = run.curves.loss; return (c?.stretches.findLast((x) => x[0] <= step) || [0, 0])[1]; };
-    speed.now = going ? (stuck ? 0 : s.steps_per_second || 0) : undefined;
     speed.box.hidden = !run.curves.steps_per_second && !m.live;
     // A study of zero rounds has no curves.
     charts.hidden = unit === 'round' && !s.steps && !run.rounds.length;
@@ -98,13 +100,9 @@ export function jobPage(main, id) {
       el('ol', { tabindex: 0, 'aria-label': 'what happened' }, list.map((e) => el('li', { class: e.kind }, el('time', { title: new Date(e.time).toLocaleString() }, ago(e.time)), el('span', {}, e.text))))]);
   }
 
-  const stream = new Stream('run=' + encodeURIComponent(id), (m) => { run.take(m); show(m); }, (quiet, why) => {
-    link('gone', 'not connected');
+  const stream = new Stream('run=' + encodeURIComponent(id), say, (m) => { run.take(m); show(m); }, () => {
     flow.hidden = places.hidden = true;
     below.classList.add('alone');
-    if (why) say.say('stuck', text(why));
-    else say.say('stuck', `No connection for ${span(quiet)}`, 'The ps that serves this page has ended or cannot be reached; what is shown is as old. The page continues by itself when it is back.');
-    tab({ text: 'No connection', level: 'stuck' });
   });
   return () => stream.close();
 }

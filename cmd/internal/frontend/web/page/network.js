@@ -31,7 +31,7 @@ function graph(network, distances, most) {
 export class Network {
   constructor(cursor) {
     this.picture = card();
-    this.chart = new Chart('consensus distance', { height: 'middle', format: figure, wide: true, unit: 'round', cursor });
+    this.chart = new Chart('consensus distance', { height: 'middle', format: figure, scaleName: 'distance', unit: 'round', cursor });
     this.box = el('div', { class: 'charts pair network', hidden: true }, this.picture, this.chart.box);
   }
 

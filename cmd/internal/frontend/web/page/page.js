@@ -1,15 +1,15 @@
 // Which page the address asks for.
-import { el, text } from './dom.js';
+import { el } from './dom.js';
 import { Sentence, tab, link } from './stream.js';
 
 const main = document.getElementById('main'), nav = document.querySelector('nav');
 let leave = () => {};
 
-function trouble(title, ...more) {
+// alone returns a sentence that is all of the page.
+function alone() {
   const s = new Sentence();
-  s.say('stuck', title, ...more);
   main.replaceChildren(s.box);
-  link('', ''); tab({ text: title, level: 'stuck' });
+  return s;
 }
 
 const ask = (what) => fetch(what).catch(() => null);
@@ -24,11 +24,16 @@ async function route() {
   leave = () => {};
   const mine = route.newest = {}, old = () => mine !== route.newest; // another page was asked for meanwhile
   const again = (ms) => setTimeout(() => old() || route(), ms);
-  const [path, query] = location.hash.replace(/^#\/?/, '').split('?'), [page, rest = ''] = path.split('/');
+  const [path] = location.hash.replace(/^#\/?/, '').split('?'), [page, rest = ''] = path.split('/');
   const answer = await ask('site');
   if (old()) return;
-  if (!answer) { trouble('No connection', 'The ps that serves this page has ended or cannot be reached.'); again(2000); return; }
-  if (!answer.ok) { trouble(text(await answer.text())); return; }
+  if (!answer?.ok) {
+    const why = await answer?.text();
+    if (!old()) alone().cutOff(route.failed ??= Date.now(), why);
+    again(2000);
+    return;
+  }
+  route.failed = null;
   const overview = await answer.json();
   if (old()) return;
   const links = [['runs', 'Runs', overview.runs > 1 || !overview.home], ['cluster', 'Cluster', overview.cluster]];
@@ -39,12 +44,11 @@ async function route() {
   if (!page && overview.home) { location.replace('#/run/' + encodeURIComponent(overview.home)); return; }
   const comparing = import('./runs.js'), list = await ask('runs'), runs = list?.ok ? await list.json() : [];
   if (old()) return;
-  if (runs.length) { open(comparing, (m) => m.runsPage(main, runs, rest ? rest.split(',').map(decoded) : null, new URLSearchParams(query))); return; }
-  const s = new Sentence();
-  s.say('fine', 'No runs here yet', 'Start one with tributary up; this page finds it.');
-  main.replaceChildren(s.box);
+  if (runs.length) { open(comparing, (m) => m.runsPage(main, runs, rest ? rest.split(',').map(decoded) : null)); return; }
+  alone().say(overview.trouble ?? { level: 'fine', text: 'No runs here yet', hint: 'Start one with tributary up; this page finds it.' });
   link('', ''); tab({ text: 'Runs' });
   again(5000);
 }
+document.querySelector('.skip').onclick = (e) => { e.preventDefault(); main.focus(); }; // The address says which page is shown.
 addEventListener('hashchange', route);
 route();

@@ -1,7 +1,7 @@
 // The page that compares runs and groups of seeds. Its address holds the selection and all other choices.
-import { el, fill, card, text, int, whole, figure, span } from './dom.js';
+import { el, fill, card, text, int, whole, figure, option, choose } from './dom.js';
 import { Chart, Cursor } from './chart.js';
-import { tab, link } from './stream.js';
+import { Sentence, tab, link } from './stream.js';
 import { Study } from './study.js';
 import { Table, columnsOf, unitOf, plural, most } from './table.js';
 import { save, tableAsCSV, chartAsSVG } from './export.js';
@@ -9,13 +9,13 @@ import { save, tableAsCSV, chartAsSVG } from './export.js';
 const nothing = '-'; // This stands for an empty selection in the address.
 
 // runsPage shows the runs and groups whose IDs are in picked. If that is null, it shows the newest ones.
-export function runsPage(main, runs, picked, query) {
+export function runsPage(main, runs, picked) {
   let study, rows, chosen, curves, timer, request, answered = Date.now();
-  const option = (name) => query.get(name) ?? '', grouped = () => option('group') !== 'off', overTime = () => option('over') === 'time' && !byTime.disabled;
+  const grouped = () => option('group') !== 'off', overTime = () => option('over') === 'time' && !byTime.disabled;
   const unit = () => unitOf(chosen.length ? chosen.map((id) => study.byId.get(id)) : study.listed);
 
-  const cursor = new Cursor(), point = (id) => charts.forEach((c) => c.stress(id));
-  const charts = [new Chart('training loss', { height: 'middle', format: figure, wide: true, cursor }), new Chart('', { height: 'middle', format: figure, wide: true, log: false, cursor })];
+  const cursor = new Cursor(), say = new Sentence(), point = (id) => charts.forEach((c) => c.stress(id));
+  const charts = [new Chart('training loss', { height: 'middle', format: figure, scaleName: 'loss', cursor }), new Chart('', { height: 'middle', format: figure, scaleName: 'second', log: false, cursor })];
   const [loss, second] = charts, metric = el('select', { 'aria-label': 'metric', onchange: () => change({ metric: metric.value }) });
   const download = (title, label, file) => el('a', { href: '#', class: 'save', 'aria-label': label, onclick: (e) => { e.preventDefault(); save(...file()); } }, title);
   second.head.replaceWith(metric);
@@ -26,7 +26,8 @@ export function runsPage(main, runs, picked, query) {
   const button = (title, onclick) => el('button', { type: 'button', onclick }, title), count = el('span', { class: 'count' }), shared = el('span');
   const group = button('group seeds', regroup), bySteps = button('', () => change({ over: '' })), byTime = button('time', () => change({ over: 'time' }));
   const table = new Table({ point, sort: (sort) => change({ sort }), choose: (id, yes) => { picked = yes ? [...chosen, id] : chosen.filter((x) => x !== id); change({}); } });
-  main.replaceChildren(el('div', { class: 'charts pair' }, loss.box, second.box), card('',
+  say.box.hidden = true;
+  main.replaceChildren(say.box, el('div', { class: 'charts pair' }, loss.box, second.box), card('',
     el('div', { class: 'tools' }, filter, group, el('span', { class: 'axis', role: 'group', 'aria-label': 'curves over' }, 'over ', bySteps, byTime), shared, count,
       download('CSV', 'save the table as CSV', () => ['runs.csv', 'text/csv', tableAsCSV(study, rows, plural(unitOf(rows)))])),
     el('div', { class: 'scroll' }, table.box)));
@@ -40,9 +41,8 @@ export function runsPage(main, runs, picked, query) {
   }
 
   function change(options) {
-    for (const [name, value] of Object.entries(options)) value ? query.set(name, value) : query.delete(name);
     const ids = picked ? '/' + (picked.map(encodeURIComponent).join(',') || nothing) : '';
-    history.replaceState(null, '', `#/runs${ids}${query.size ? '?' + query : ''}`);
+    choose(options, '#/runs' + ids);
     show();
     poll();
   }
@@ -50,7 +50,7 @@ export function runsPage(main, runs, picked, query) {
   // newest returns the default selection. Curves over rounds and over steps do not belong in one chart.
   function newest() {
     const all = study.listed.filter((row) => row.curves).filter((row, i, list) => row.unit === list[0].unit);
-    return all.slice(0, all.some((row) => row.members.length) ? most : 4).sort((a, b) => a.label.localeCompare(b.label, 'en', { numeric: true })).map((row) => row.id);
+    return all.slice(0, all.some((row) => row.members.length) ? most : 4).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true })).map((row) => row.id);
   }
 
   function show() {
@@ -78,9 +78,11 @@ export function runsPage(main, runs, picked, query) {
     metric.value = curves.metric;
     metric.hidden = !shown;
     if (shown) second.of(shown);
-    for (const [chart, byId] of [[loss, curves.loss], [second, curves.chosen]]) {
+    const drawn = chosen.map((id) => study.byId.get(id)), names = study.legend(drawn);
+    for (const [chart, byId, name] of [[loss, curves.loss, 'loss'], [second, curves.chosen, curves.metric]]) {
       Object.assign(chart, { time: overTime(), unit: unit() });
-      chart.set(chosen.map((id, i) => ({ stretches: [], ...byId[id], id, name: study.byId.get(id).label, runs: study.byId.get(id).runs.length, color: '--run' + i })));
+      chart.set(drawn.map((row, i) => ({ stretches: [], ...byId[row.id], last: row.result(name)?.value ?? byId[row.id]?.last,
+        id: row.id, name: names[i], runs: row.runs.length, color: '--run' + i })));
     }
   }
 
@@ -88,22 +90,26 @@ export function runsPage(main, runs, picked, query) {
   async function poll(withList) {
     clearTimeout(timer);
     request?.abort();
-    const { signal } = request = new AbortController(), get = async (what) => (await fetch(what, { signal })).json();
+    const { signal } = request = new AbortController();
+    const get = async (what) => { const r = await fetch(what, { signal }); return r.ok ? r.json() : Promise.reject({ why: await r.text() }); };
     let reading = false;
     try {
       if (withList && document.hidden) return;
       if (withList) { runs = await get('runs'); show(); }
       curves = await get('curves?' + new URLSearchParams([...chosen.map((id) => ['show', id]), ['metric', option('metric')]]));
       answered = Date.now();
+      say.box.hidden = true;
+      tab({ text: 'Runs' });
       reading = curves.reading < 1;
       link('', reading ? `reading, ${whole(curves.reading)}` : '');
       paint();
       if (!reading && !performance.getEntriesByName('study').length) requestAnimationFrame(() => performance.mark('study')); // `make bench-page` reads when that was.
-    } catch {
+    } catch (failure) {
       if (signal.aborted) return;
-      link('gone', `not connected for ${span((Date.now() - answered) / 1000)}`);
+      say.box.hidden = false;
+      say.cutOff(answered, failure.why);
     }
-    timer = setTimeout(() => poll(!reading), reading ? 50 : runs.some((r) => r.state === 'running') ? 2000 : 10000);
+    timer = setTimeout(() => poll(!reading), reading ? 50 : runs.some((r) => r.state === 'running') ? 2000 : 5000);
   }
 
   const wake = () => poll(true);

@@ -1,6 +1,6 @@
 // What a page hears of runs. The server sends one form of message: "replace the curve
 // from step S on", so that to begin, to come back and to be rolled back are the same.
-import { el } from './dom.js';
+import { el, fill, span, command } from './dom.js';
 
 // Run holds what the server has sent about one run. Users name curves, so their map has no prototype.
 export class Run {
@@ -11,7 +11,7 @@ export class Run {
     if (n.whole) { this.curves = Object.create(null); this.events = []; this.rounds = []; }
     for (const p of n.patches) {
       const old = this.curves[p.curve];
-      this.curves[p.curve] = { width: p.width, stretches: (old ? old.stretches.filter((s) => s[0] < p.from) : []).concat(p.stretches) };
+      this.curves[p.curve] = { width: p.width, last: p.last, stretches: (old ? old.stretches.filter((s) => s[0] < p.from) : []).concat(p.stretches) };
     }
     if (n.events.some((e) => e.kind === 'checkpoint')) this.events = this.events.filter((e) => e.kind !== 'checkpoint'); // the newest is enough
     this.events.push(...n.events);
@@ -23,8 +23,9 @@ export class Run {
 // Stream listens while the page is seen. A hidden one closes it, for browsers allow six
 // to a host, and asks now and then for its title alone.
 export class Stream {
-  constructor(query, take, lost) {
-    Object.assign(this, { query, take, lost });
+  // take gets each message. While the server is silent, sentence says so, and lost is called.
+  constructor(query, sentence, take, lost) {
+    Object.assign(this, { query, sentence, take, lost });
     this.heard = Date.now();
     this.look = () => (document.hidden ? this.hide() : this.open());
     document.addEventListener('visibilitychange', this.look);
@@ -36,7 +37,7 @@ export class Stream {
     if (this.over || this.source?.readyState < 2) return;
     this.heard = Date.now();
     this.source = new EventSource('stream?' + this.query);
-    this.source.onmessage = (e) => { this.heard = Date.now(); this.gone = false; this.take(JSON.parse(e.data)); };
+    this.source.onmessage = (e) => { this.heard = Date.now(); this.gone = false; this.why = ''; this.take(JSON.parse(e.data)); };
     this.source.addEventListener('alive', () => { this.heard = Date.now(); });
     this.source.addEventListener('over', () => { this.over = true; this.source.close(); });
     this.source.onerror = () => { this.gone = true; };
@@ -53,18 +54,20 @@ export class Stream {
   check() {
     if (document.hidden || this.over) return;
     const quiet = Date.now() - this.heard;
-    if (quiet > (this.gone ? 1000 : 6000) && this.source.readyState !== 2) this.lost(quiet / 1000);
+    if (quiet > (this.gone ? 1000 : 6000) && this.source.readyState !== 2) this.report();
     if (this.source.readyState !== 2 || this.again) return;
     this.again = setTimeout(async () => {
-      const r = await fetch('brief?' + this.query).catch(() => null), why = r && !r.ok ? await r.text() : '';
+      const r = await fetch('brief?' + this.query).catch(() => null);
+      this.why = r && !r.ok ? await r.text() : '';
       this.again = null;
       if (this.over) return;
-      if (why || !r) this.lost(quiet / 1000, why);
+      if (!r?.ok) this.report();
       const heard = this.heard;
       this.open();
       this.heard = heard;
     }, 1000);
   }
+  report() { this.sentence.cutOff(this.heard, this.why); this.lost?.(); }
   close() {
     this.over = true;
     this.source?.close();
@@ -94,10 +97,16 @@ export function link(cls, text) {
 // sentence is the line that says whom a job waits for, and what to do.
 export class Sentence {
   constructor() { this.box = el('section', { class: 'say', role: 'status' }); this.text = el('strong', {}); this.more = el('span', {}); this.box.append(this.text, this.more); }
-  say(level, text, ...more) {
+  say({ level, text: first, hint, command: line }) {
     this.box.className = 'say ' + level;
-    if (this.text.textContent !== text) this.text.textContent = text;
-    const key = JSON.stringify(more.map((m) => m?.textContent ?? m));
-    if (this.key !== key) { this.key = key; this.more.replaceChildren(...more.filter(Boolean)); }
+    fill(this.text, first, () => [first]);
+    fill(this.more, [hint, line], () => [hint, line && command(line)]);
+  }
+  // cutOff says that the page's server has been silent since a time, or why it refuses.
+  cutOff(since, why) {
+    this.say({ level: 'stuck', text: why || `No connection for ${span((Date.now() - since) / 1000)}`,
+      hint: why ? '' : 'The command that serves this page has ended or cannot be reached. If you start it again, open the address that it prints.' });
+    link('gone', 'not connected');
+    tab({ text: 'No connection', level: 'stuck' });
   }
 }

@@ -33,7 +33,7 @@ export function columnsOf(study, metric) {
   for (const [id, of] of results) {
     const titles = new Set(rows.map((row) => of(row)?.title).filter(Boolean));
     if (!titles.size) continue;
-    columns.push({ id, title: titles.size > 1 ? 'result' : [...titles][0], css: id === 'result2' ? 'n hide' : 'n', key: (row) => of(row)?.value,
+    columns.push({ id, title: titles.size > 1 ? 'result' : [...titles][0], css: 'n', key: (row) => of(row)?.value,
       cell: (row) => el('span', { title: of(row) && text(of(row).title) }, spread(of(row)), titles.size > 1 && of(row) ? el('small', { class: 'note' }, text(of(row).title, 28)) : '') });
   }
   return [...columns,
@@ -48,7 +48,7 @@ export class Table {
   constructor(on) {
     this.on = on;
     this.opened = new Set();
-    this.box = el('table', { class: 'runs' });
+    this.box = el('table', { class: 'runs list' });
   }
 
   // show draws the rows, and keeps the keyboard's focus where it was.
@@ -59,7 +59,7 @@ export class Table {
     fill(this.box, [shown.map(([row]) => [row.runs, ago(row.time)]), columns.map((c) => c.title), chosen, sort], () => [
       el('thead', {}, el('tr', {}, columns.map((c) => this.heading(c, sort)))),
       el('tbody', {}, shown.map(([row, css]) => el('tr', { class: css, onpointerenter: () => this.on.point(row.id), onpointerleave: () => this.on.point(null) },
-        el('td', {}, this.name(row, chosen)), columns.slice(1).map((c) => el('td', { class: c.css }, c.cell(row))))))]);
+        el('td', {}, this.name(row, chosen)), columns.slice(1).map((c) => el('td', { class: c.css, 'data-title': text(c.title, 60) }, c.cell(row))))))]);
     if (focus) this.box.querySelector(`[data-key="${CSS.escape(focus)}"]`)?.focus({ preventScroll: true });
   }
 
@@ -71,7 +71,7 @@ export class Table {
   name(row, chosen) {
     const at = chosen.indexOf(row.id), dot = el('i', { class: 'dot' }), open = this.opened.has(row.id);
     if (at >= 0) dot.style.background = `var(--run${at})`;
-    const box = el('input', { type: 'checkbox', 'data-key': 'show ' + row.id, 'aria-label': `show ${text(row.label, 80)}`, checked: at >= 0,
+    const box = el('input', { type: 'checkbox', 'data-key': 'show ' + row.id, 'aria-label': `show ${text(row.name, 80)}`, checked: at >= 0,
       disabled: at < 0 && (!row.curves || chosen.length >= most), onchange: (e) => this.on.choose(row.id, e.target.checked) });
     const toggle = () => { this.opened[open ? 'delete' : 'add'](row.id); this.again(); };
     return el('span', { class: 'name' }, box, dot, row.members.length
