@@ -54,7 +54,8 @@ func chromium(t *testing.T) string {
 // newTab starts a browser, with flags beside the usual ones.
 func newTab(t *testing.T, flags ...chromedp.ExecAllocatorOption) *tab {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium(t)), chromedp.WindowSize(1280, 900), chromedp.UserDataDir(t.TempDir()))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium(t)), chromedp.WindowSize(1280, 900), chromedp.UserDataDir(t.TempDir()),
+		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // it refuses to run as root with one
 	}
@@ -205,4 +206,14 @@ func (b *tab) shot(name string) {
 	if err != nil {
 		b.t.Logf("no picture %s: %v", name, err)
 	}
+}
+
+// wideAndNarrow checks that the page fits a phone, and keeps pictures of it there and on a desktop.
+func (b *tab) wideAndNarrow(name string) {
+	b.t.Helper()
+	b.look(375, 800, "light")
+	b.reads("document.documentElement.scrollWidth", "^375$", patience)
+	b.shot(name + "-narrow")
+	b.look(1280, 900, "light")
+	b.shot(name)
 }

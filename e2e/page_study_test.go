@@ -148,7 +148,7 @@ func TestBrowserStudy(t *testing.T) {
 	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
 	is := func(js, want string) { t.Helper(); b.reads(js, "^"+regexp.QuoteMeta(want)+"$", patience) }
 	is(headings, "run|strategy|optimizer.hyper.lr|seed|test accuracy|test loss|state|rounds|took|when")
-	is(secondKey, formula+" 74.00 %|avg 54.00 %|yogi 63.00 %")
+	is(secondKey, "FedYogi lr=0.5 74.00 %|FedAvg 54.00 %|FedYogi 63.00 %")
 	b.reads(tableText, `(?m)^avg 3 runs\|FedAvg\|1\|1, 2, 3\|54\.00 ± 2\.00 %\|1\.4600 ± 0\.0200\|finished\|20\|`, patience)
 	b.reads(tableText, `(?m)^yogi 3 runs\|.*\|63\.00 ± 1\.41 %\|.*\|2 of 3 finished 1 run counts only up to round 7\|`, patience)
 
@@ -161,7 +161,7 @@ func TestBrowserStudy(t *testing.T) {
 	b.click("[aria-label='show avg-2']")
 	b.click("[aria-label='show yogi']")
 	b.eval(`((s) => { s.value = '=dice'; s.dispatchEvent(new Event('change')); })(document.querySelector('select'))`)
-	chosen := formula + " 0.3700|avg 0.2700|avg-2 0.2700"
+	chosen := "FedYogi lr=0.5 seed=1, 2, 3 0.3700|FedAvg seed=1, 2, 3 0.2700|FedAvg seed=2 0.2700"
 	is(secondKey, chosen)
 	b.shot("study")
 	b.do(chromedp.Reload())
@@ -173,7 +173,7 @@ func TestBrowserStudy(t *testing.T) {
 		t.Errorf("the CSV file has the row %q", row)
 	}
 	svg := b.saves(".chart + .chart .save", "=dice.svg")
-	if !strings.Contains(svg, ">=1+1&lt;b&gt;&amp; (mean and range of 3 runs)<") || !strings.Contains(svg, ">round<") || bandsIn(svg) != 2 {
+	if !strings.Contains(svg, ">FedYogi lr=0.5 seed=1, 2, 3 (mean and range of 3 runs)<") || !strings.Contains(svg, ">round<") || bandsIn(svg) != 2 {
 		t.Errorf("the SVG file has %d bands: %s", bandsIn(svg), svg)
 	}
 
@@ -183,7 +183,7 @@ func TestBrowserStudy(t *testing.T) {
 	b.do(chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Enter)) // The next control turns grouping off.
 	is(rowNames, "yogi-2|yogi-1|yogi-3")
 	b.eval("location.hash = '#/runs/avg-1,yogi-2?over=time'") // This is an address of release 0.5.0.
-	is(secondKey, "avg-1 52.00 %|yogi-2 64.00 %")
+	is(secondKey, "FedAvg seed=1 52.00 %|FedYogi seed=2 64.00 %")
 	b.look(390, 844, "dark")
 	if wide := b.eval("document.documentElement.scrollWidth"); wide != "390" {
 		t.Errorf("on a phone the page is %s pixels wide, want 390", wide)
@@ -201,7 +201,7 @@ func TestBrowserManySettings(t *testing.T) {
 		simulatedRun{fields: fields, rounds: 3, planned: 3, score: func(int) float64 { return float64(1+i) / 30 }}.write(t, filepath.Join(dir, fmt.Sprint("run-", i)))
 	}
 	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
-	b.reads(secondKey, `^(run keep=\d lr=\d [^|]+(\||$)){8}$`, patience)
+	b.reads(secondKey, `^([^|]*lr=\d [^|]+(\||$)){8}$`, patience)
 	b.reads(`[...document.querySelectorAll('th.field')].map((e) => e.textContent + '|').join('')`, `^([^|]+\|){6}$`, patience)
 	b.reads(headings, `optimizer\.hyper\.lr`, patience) // Only this field tells some of the groups apart.
 	b.reads("document.querySelectorAll('tbody input:disabled').length", "^2$", patience)

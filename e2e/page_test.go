@@ -132,8 +132,9 @@ func TestBrowserCluster(t *testing.T) {
 	r.procs["w2"].kill()
 	b.reads(sentence, "^Waiting for w2, for [0-9]+ s now", patience)
 	b.shot("dead-worker")
-	fine()
+	b.reads(sentence, "^w2 has vanished", patience)
 	r.worker("w2")
+	fine()
 
 	coordinator := r.rec.Coordinator
 	other := map[string]string{"ps-1": "ps-2", "ps-2": "ps-1"}[coordinator]

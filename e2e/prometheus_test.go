@@ -162,8 +162,8 @@ func dashboard(t *testing.T) (queries []string) {
 var metricsAt = regexp.MustCompile(`metrics at http://(\S+)/metrics`)
 
 // TestPrometheus: a real one scrapes a cluster that trains clients until its workers die.
-// Every query of the dashboard has an answer, every alert can be computed, and one of them
-// fires for a job that halted.
+// Every query of the dashboard has an answer, every alert can be computed, and they notice
+// a vanished worker, and a job that halted until it is deleted.
 func TestPrometheus(t *testing.T) {
 	silentTool(t, nil, "check", "rules", filepath.Join(watchDir, "alerts.yml"))
 	silentTool(t, nil, "test", "rules", filepath.Join(watchDir, "alerts_test.yml"))
@@ -193,9 +193,11 @@ func TestPrometheus(t *testing.T) {
 	p.answered(`tributary_job_checkpoint_step > 40`)
 	p.answered(`rate(tributary_checkpoint_write_seconds_count[1m]) > 0`)
 	p.answered(`ALERTS{alertname="TributaryJobHalted", alertstate="firing", job_name="none"}`)
-	for i := range r.spec.Workers {
-		r.procs[fmt.Sprintf("w%d", i+1)].kill()
-	}
+	r.ps(0, "none", "delete", "none", "--yes")
+	p.answered(`absent(ALERTS{alertname="TributaryJobHalted"})`)
+	r.procs["w1"].kill()
+	p.answered(`ALERTS{alertname="TributaryWorkerVanished", job_name="fed"}`)
+	r.procs["w2"].kill()
 	p.answered(`tributary_job_waiting_seconds{kind="worker", job_name="fed"} > 2`)
 
 	queries := dashboard(t)
