@@ -53,6 +53,7 @@ func TestBrowserCauses(t *testing.T) {
 
 	r.ps(0, "stopped", "stop", "small")
 	r.procs["ps-1"].kill()
+	b.reads(sentence, "(?s)^Waiting for ps-1.*had stopped", patience)
 	b.eval("location.hash = '#/cluster'")
 	b.reads(sentence, "^No heartbeat: ps-1\n", patience)
 	b.reads("document.querySelector('.nodes').innerText", `(?s)ps-1\s+dead.*spare\s+alive`, patience)

@@ -80,6 +80,10 @@ func TestBrowserResults(t *testing.T) {
 	b.reads("document.activeElement.id + location.hash", "^main#/run/first", patience)
 
 	loss, rmse := train("--resume", filepath.Join(dir, "first"), "--set", "steps=8300")
+	metrics, err := os.ReadFile(filepath.Join(dir, "first", "metrics.jsonl"))
+	if err != nil || !regexp.MustCompile(`"loss":[^,]+,"step":8300,`).Match(metrics) {
+		t.Errorf("the metrics lack the loss of the last step: %v", err)
+	}
 	b.reads(sentence, "^Finished after 8300 steps", patience)
 	b.reads(facts, regexp.QuoteMeta(" "+loss+" loss "+short(rmse)+" test RMSE"), patience)
 	is(chartValues, loss+"|"+short(rmse))

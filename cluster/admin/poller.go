@@ -36,8 +36,9 @@ type StatusPoller struct {
 	// Fates, if set, returns what is known about unresponsive nodes, by name.
 	Fates func(ctx context.Context) map[string]NodeState
 
-	last  watch.Status // the last status from the coordinator
-	heard time.Time    // when last was current, or the time of the first poll if there is none
+	last     watch.Status // the last status from the coordinator
+	heard    time.Time    // when last was current, or the time of the first poll if there is none
+	answered time.Time    // when the coordinator last answered; the status of an idle one is older
 
 	streams streamCounts
 }
@@ -54,12 +55,17 @@ func (l *StatusPoller) Status(ctx context.Context) watch.Status {
 	s, err := StatusOf(limited, l.NATS, l.Job)
 	cancel()
 	if err == nil {
+		l.answered = time.Now()
 		l.last, l.heard = s, time.Now().Add(-time.Duration(s.Age*float64(time.Second)))
 	}
 	s = l.last
 	s.Age = time.Since(l.heard).Seconds()
 	if !s.Ended() {
 		s.WaitingFor = l.diagnose(ctx, &s, err, first)
+	} else if err != nil { // A new poller would name the silent process, too. No job that has ended continues by itself.
+		if s.WaitingFor = l.diagnose(ctx, &s, err, first); s.WaitingFor != nil {
+			s.WaitingFor.Seconds, s.WaitingFor.Hint = time.Since(l.answered).Seconds(), "It does not answer. The job had "+s.State+" before."
+		}
 	}
 	if !s.Ended() && err == nil {
 		l.countStreams(ctx, &s)

@@ -66,12 +66,15 @@ func (rp *reporter) emitBegin(d *ledger.Decision, was *ledger.State, reached uin
 		rp.emit(watch.Start, 0, "%d clients are connected", rp.clients.available())
 		return
 	}
-	if was.Timeline == 0 && rp.cfg.Federated {
-		rp.emit(watch.Start, 0, "%d workers serve %d clients in each round", len(rp.serving()), len(rp.led.Ranks))
-		return
-	}
 	if was.Timeline == 0 {
-		rp.emit(watch.Start, 0, "%d workers serve %d ranks", len(rp.serving()), len(rp.led.Ranks))
+		workers, ranks := fmt.Sprint(len(rp.serving()), " workers serve"), "ranks"
+		if len(rp.serving()) == 1 {
+			workers = "1 worker serves"
+		}
+		if rp.cfg.Federated {
+			ranks = "clients in each round"
+		}
+		rp.emit(watch.Start, 0, "%s %d %s", workers, len(rp.led.Ranks), ranks)
 		return
 	}
 	rests := d.Paused && was.AtStop() || rp.led.Finished

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -36,7 +37,8 @@ type settings struct {
 
 // settingsOf returns the settings of a job, without its fields.
 func settingsOf(s *job.Spec) settings {
-	return settings{rule: ruleOf(s), model: modelOf(s), data: shortened(dataOf(s)), rounds: countsRounds(s), measures: s.Measures()}
+	_, data := filepath.Split(strings.TrimSuffix(dataOf(s), "/"))
+	return settings{rule: ruleOf(s), model: modelOf(s), data: shortened(data), rounds: countsRounds(s), measures: s.Measures()}
 }
 
 // parseSettings reads a job file. It has the fields that the file has, and also the strategy of a federated job.

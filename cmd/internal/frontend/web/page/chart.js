@@ -83,7 +83,7 @@ export class Chart {
     let min = Infinity, max = -Infinity, least = Infinity, hi = 0;
     for (const k of curves) for (const p of k.points) { min = Math.min(min, p[1]); max = Math.max(max, p[2]); hi = Math.max(hi, p[0]); if (p[3] > 0) least = Math.min(least, p[1] > 0 ? p[1] : p[3]); }
     const to = hi;
-    if (!curves.length) { g.fillStyle = color('--soft'); g.textAlign = 'center'; g.fillText('not measured yet', W / 2, H / 2); return { curves, to }; }
+    if (!curves.length) { g.fillStyle = color('--soft'); g.textAlign = 'center'; g.fillText('no values', W / 2, H / 2); return { curves, to }; }
     const lo = 0;
     hi ||= 1;
     const log = !!this.scale && least < Infinity && min >= 0 && ({ log: true, linear: false }[option(this.scaleName)] ?? this.log ?? max > 30 * least);

@@ -3,7 +3,7 @@ import { text, valued, span, ago } from './dom.js';
 
 const maxColumns = 6;
 // A run's rule, model and data each stand for several fields, so that different kinds of jobs share a column.
-const summaries = { rule: ['strategy', 'optimizer.rule', 'decentralized.rule'], model: ['model.kind', 'model.hidden'], data: ['data.name', 'data.path', 'world.name'] };
+const summaries = { rule: ['strategy', 'optimizer.rule', 'decentralized.rule'], model: ['model.kind', 'model.hidden'], data: ['data.name', 'world.name'] };
 const collator = new Intl.Collator('en', { numeric: true });
 export const isNumber = (s) => /^-?[0-9.]+(e[-+]?[0-9]+)?$/.test(s) && !isNaN(s);
 const distinct = (list) => [...new Set(list)];
