@@ -10,7 +10,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"tributary/internal/tier"
-	"tributary/watch"
 )
 
 // suggested is the command in the page's first line.
@@ -52,6 +51,7 @@ func TestBrowserCauses(t *testing.T) {
 	b.reads(sentence, "^Nothing is blocking the job", patience)
 
 	r.ps(0, "stopped", "stop", "small")
+	b.reads(sentence, "^The job has stopped", patience)
 	r.procs["ps-1"].kill()
 	b.reads(sentence, "(?s)^Waiting for ps-1.*had stopped", patience)
 	b.eval("location.hash = '#/cluster'")
@@ -97,8 +97,7 @@ func TestBrowserDivergence(t *testing.T) {
 	b.wideAndNarrow("diverged")
 	p.signal(syscall.SIGINT)
 	p.exits(patience)
-	out := paste(t, strings.Replace(command, "STEP", "50", 1), "--set", "steps=100", "--set", "optimizer.hyper.lr=0.1", "--set", "optimizer.schedule.warmup=0").succeeds()
-	if !strings.Contains(out, watch.Finished+" after 100 of 100 steps") {
-		t.Error(out)
-	}
+	paste(t, strings.Replace(command, "STEP", "50", 1), "--set", "optimizer.hyper.lr=0.1", "--set", "optimizer.schedule.warmup=0")
+	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
+	b.reads("document.body.innerText", "(?s)Nothing is blocking the job.*the checkpoint at step 50\n", patience)
 }

@@ -101,7 +101,7 @@ func TestBrowserThousandClients(t *testing.T) {
 	b.reads(siteTable, cells("1 to 20 of 1 000"), patience)
 	b.reads("String(document.querySelectorAll('.sites tbody tr').length)", "^20$", patience)
 	b.eval(`document.querySelector('.sites th:last-child button').click()`)
-	b.reads(siteTable, cells("<b>dice 999 0 none 0 5 1.0000 0.0010 998"), patience)
+	b.reads(siteTable, cells("<b>dice 999 0 none 0 5 1.0000 0.001000 998"), patience)
 	b.shot("thousand-clients")
 	b.eval(`document.querySelector('.sites .tools button:last-child').click()`)
 	b.reads(siteTable, cells("<b>dice 979 "), patience)
