@@ -148,7 +148,7 @@ func TestBrowserStudy(t *testing.T) {
 	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
 	is := func(js, want string) { t.Helper(); b.reads(js, "^"+regexp.QuoteMeta(want)+"$", patience) }
 	is(headings, "run|strategy|optimizer.hyper.lr|seed|test accuracy|test loss|state|rounds|took|when")
-	is(secondKey, "FedYogi lr=0.5 74.00 %|FedAvg 54.00 %|FedYogi 63.00 %")
+	is(secondKey, "FedYogi lr=0.5 74.00 %|FedAvg lr=1 54.00 %|FedYogi lr=0.1 63.00 %")
 	b.reads(tableText, `(?m)^avg 3 runs\|FedAvg\|1\|1, 2, 3\|54\.00 ± 2\.00 %\|1\.4600 ± 0\.0200\|finished\|20\|`, patience)
 	b.reads(tableText, `(?m)^yogi 3 runs\|.*\|63\.00 ± 1\.41 %\|.*\|2 of 3 finished 1 run counts only up to round 7\|`, patience)
 
@@ -161,7 +161,7 @@ func TestBrowserStudy(t *testing.T) {
 	b.click("[aria-label='show avg-2']")
 	b.click("[aria-label='show yogi']")
 	b.eval(`((s) => { s.value = '=dice'; s.dispatchEvent(new Event('change')); })(document.querySelector('select'))`)
-	chosen := "FedYogi lr=0.5 seed=1, 2, 3 0.3700|FedAvg seed=1, 2, 3 0.2700|FedAvg seed=2 0.2700"
+	chosen := "FedYogi lr=0.5 seed=1, 2, 3 0.3700|FedAvg lr=1 seed=1, 2, 3 0.2700|FedAvg lr=1 seed=2 0.2700"
 	is(secondKey, chosen)
 	b.shot("study")
 	b.do(chromedp.Reload())

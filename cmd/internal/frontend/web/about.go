@@ -15,8 +15,8 @@ import (
 // about returns a short description of what a job trains.
 func about(s *job.Spec, parameters int) string {
 	model := modelOf(s)
-	if s.Data.Name != "" {
-		model += " on " + dataOf(s)
+	if data := dataOf(s); data != "" {
+		model += " on " + data
 	}
 	parts := []string{model, ruleOf(s)}
 	if parameters > 0 {
@@ -25,8 +25,13 @@ func about(s *job.Spec, parameters int) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", ")
 }
 
-// dataOf returns what a job learns from: its environment, file or built-in data set.
-func dataOf(s *job.Spec) string { return cmp.Or(s.World.Name, s.Data.Path, s.Data.Name) }
+// dataOf returns what a job learns from: its environment, file or built-in data set. It returns "" for none.
+func dataOf(s *job.Spec) string {
+	if s.Data.Name == "none" {
+		return s.World.Name
+	}
+	return cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
+}
 
 // title returns the heading of the run's page: its job's name or, if that was derived from a data file's, the file's name.
 func (r *run) title() string {

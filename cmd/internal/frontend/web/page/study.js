@@ -80,7 +80,7 @@ export class Study {
   // legend names each row by up to four settings in which the rows differ. Rows that these do not tell apart also get their names.
   legend(rows) {
     const paths = mostTelling(this.fields.filter((path) => path !== 'name'), rows.length > 1 ? rows : this.all).slice(0, 4).sort(inOrder);
-    const labels = rows.map((row) => paths.filter((path) => row.field(path) && !row.runs[0].implied?.includes(path))
+    const labels = rows.map((row) => paths.filter((path) => row.field(path))
       .map((path) => (path === 'strategy' ? '' : lastKey(path, paths) + '=') + text(row.field(path), 40)).join(' '));
     return labels.map((label, i) => (label && labels.filter((other) => other === label).length < 2 ? label : `${label} ${text(rows[i].name, 60)}`.trim()));
   }
