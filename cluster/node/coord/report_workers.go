@@ -37,7 +37,7 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 		}
 	}
 	slices.Sort(names)
-	wait := now - x.since
+	wait := now - rp.awaitedSince(names, x.since)
 	invited := rp.cfg.Ranks
 	if rp.led.Open {
 		invited = len(rp.led.Round.Clients)
@@ -63,6 +63,19 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	}
 	rp.addRestartHint(w, names)
 	return w
+}
+
+// awaitedSince returns when the wait for the named workers began, whose ranks a shard has lacked since the given time. A
+// live worker is not to blame for the time before it took over from a lost one.
+func (rp *reporter) awaitedSince(names []string, lacked time.Duration) time.Duration {
+	since := lacked
+	for _, name := range names {
+		if !rp.workers.lives(name) {
+			return lacked
+		}
+		since = max(since, rp.workers.lostAt, rp.workers.byName[name].arrived)
+	}
+	return since
 }
 
 // nodesAdvance reports whether the named workers all still compute the rounds of large nodes, whose steps are long.

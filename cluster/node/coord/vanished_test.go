@@ -89,3 +89,22 @@ func TestHeirOfALostWorkerIsNotSlow(t *testing.T) {
 		t.Error("no worker is slow long after the loss")
 	}
 }
+
+func TestHeirOfALostWorkerIsNotWaitedFor(t *testing.T) {
+	o := running(t, nil)
+	for k := range o.epochs {
+		o.fromShard(k, wire.Header{Kind: wire.Waiting, Ranks: 4}, []byte{0b1010})
+	}
+	for o.c.workers.lives("b") {
+		o.pass(timeout/4, "a")
+	}
+	s := o.c.Status(o.now)
+	if v := s.Verdict(); !strings.HasPrefix(v.Text, "b has vanished") {
+		t.Errorf("just after a has got the ranks of b, the verdict is %q", v.Text)
+	}
+	o.pass(timeout, "a")
+	s = o.c.Status(o.now)
+	if v := s.Verdict(); !strings.HasPrefix(v.Text, "Waiting for a, for 2 s") {
+		t.Errorf("after a has not pushed them either, the verdict is %q", v.Text)
+	}
+}
