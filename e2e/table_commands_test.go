@@ -160,7 +160,7 @@ func TestTableCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.until("the rows of four steps", hasRows(24))
-	ps(0, `(?s)embeddings +1.0 kB of 66 kB; the fullest chunk uses 84 % of its share.*table user +24 rows.*trouble +The embedding tables are 84 % full.*resume ads --set embedding_memory=1MiB`, "status ads")
+	ps(0, `(?s)embeddings +952 B of 66 kB; the fullest chunk uses 84 % of its share.*table user +24 rows.*trouble +The embedding tables are 84 % full.*resume ads --set embedding_memory=1MiB`, "status ads")
 	ps(0, `"embeddings":\{"tables":\[\{"name":"recent","rows":2,"bytes":88\}.*"bytes":952,"limit_bytes":65536,"used_ratio":0.84375\}`, "status ads --json")
 	first := userIDs(0)[0]
 	ps(0, fmt.Sprintf("^-9223372036854775808\tno row\n%d\t%[1]d 0.5 -2\n1\tno row\n$", first), "lookup ads user -9223372036854775808 %d 1", first)
