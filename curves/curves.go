@@ -230,7 +230,7 @@ func save(path string, c io.WriterTo) error {
 		_, err = c.WriteTo(f)
 		return errors.Join(err, f.Close())
 	}
-	if err := atomicfile.Replace(path, 0o644, func(f *os.File) error { _, err := c.WriteTo(f); return err }); err != nil {
+	if err := atomicfile.Replace(path, 0o666, func(f *os.File) error { _, err := c.WriteTo(f); return err }); err != nil {
 		return fmt.Errorf("curves: %w", err)
 	}
 	return nil

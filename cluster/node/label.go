@@ -9,6 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/authority"
+	"tributary/internal/private"
 	"tributary/protocol"
 )
 
@@ -50,12 +51,13 @@ func readLabel(dir string) (l label) {
 	return l
 }
 
-// writeLabel writes the job's store entry e to the label file in dir, unless the file is up to date.
+// writeLabel writes the job's store entry e to the label file in dir, unless the file is up to date. It leaves dir private.
 func writeLabel(dir string, e authority.Entry) error {
+	private.Close(dir)
 	if l := readLabel(dir); l.Revision == e.Revision && bytes.Equal(l.Record, e.Value) { // a restored store reuses revisions
 		return nil
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := private.MakeDir(dir); err != nil {
 		return err
 	}
 	return checkpoint.WriteFile(filepath.Join(dir, labelFile), fmt.Appendf(nil, `{"revision":%d,"record":%s}`+"\n", e.Revision, e.Value))

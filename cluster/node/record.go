@@ -3,12 +3,12 @@ package node
 import (
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"tributary/cluster/internal/ctl"
 	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
+	"tributary/internal/private"
 	"tributary/ledger"
 )
 
@@ -51,7 +51,7 @@ func (r *jobRun) decided(ctx context.Context) (*store.Decided, error) {
 func (r *jobRun) convert(ctx context.Context, from *store.Decided) error {
 	return from.Migrate(ctx, r.node.opts.Auth, r.rec.Name, func(ds []*ledger.Decision) error {
 		r.log.Info("converting the decisions of an earlier version", "number", len(ds))
-		if err := os.MkdirAll(r.report(), 0o755); err != nil {
+		if err := private.MakeDir(r.report()); err != nil {
 			return err
 		}
 		return metrics.WriteDecisions(r.report(), ds)

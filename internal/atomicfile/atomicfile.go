@@ -5,9 +5,11 @@ package atomicfile
 import (
 	"errors"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 )
 
 // Write replaces the named file with data.
@@ -32,14 +34,10 @@ func Replace(name string, perm fs.FileMode, write func(*os.File) error) error {
 // TempPrefix returns the beginning of the base names of the named file's temporary files.
 func TempPrefix(name string) string { return "." + filepath.Base(name) + "-" }
 
-// Create creates an empty temporary file that [Install] can turn into the named file.
+// Create creates an empty temporary file that [Install] can turn into the named file. The umask applies to perm.
 func Create(name string, perm fs.FileMode) (*os.File, error) {
-	f, err := os.CreateTemp(filepath.Dir(name), TempPrefix(name)+"*")
-	if err != nil {
-		return nil, err
-	}
-	_ = f.Chmod(perm) // CreateTemp makes the file private, and some shared volumes refuse to change that.
-	return f, nil
+	temporary := filepath.Join(filepath.Dir(name), TempPrefix(name)+strconv.FormatUint(rand.Uint64(), 36))
+	return os.OpenFile(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
 }
 
 // Install syncs and closes the temporary file f, and durably gives it the name.

@@ -31,12 +31,13 @@ func TestFolderIsSyncedAfterTheRename(t *testing.T) {
 	name, seen := filepath.Join(t.TempDir(), "key"), []byte(nil)
 	syncParent = func(dir string) (err error) { seen, err = os.ReadFile(filepath.Join(dir, "key")); return err }
 	defer func() { syncParent = SyncDir }()
-	for _, perm := range []fs.FileMode{0o644, 0o600} {
+	defer syscall.Umask(syscall.Umask(0o027))
+	for _, perm := range []fs.FileMode{0o666, 0o600} {
 		if err := Write(name, perm, []byte(perm.String())); err != nil || string(seen) != perm.String() {
 			t.Errorf("got %v, and the synced folder had %q, want %q", err, seen, perm)
 		}
-		if info, err := os.Stat(name); err != nil || info.Mode() != perm {
-			t.Errorf("got %v and %v, want the mode %v", info, err, perm)
+		if info, err := os.Stat(name); err != nil || info.Mode() != perm&^0o027 {
+			t.Errorf("got %v and %v, want the mode %v less the umask", info, err, perm)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"tributary/checkpoint"
+	"tributary/internal/private"
 	"tributary/ledger"
 )
 
@@ -42,7 +43,7 @@ func (j *Journal) Add(rec *ledger.Record) (err error) {
 	if j.last > 0 && number(rec) <= j.last && len(j.unwritten) == 0 {
 		return nil
 	}
-	if err := os.MkdirAll(j.Dir, 0o755); err != nil {
+	if err := private.MakeDir(j.Dir); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(filepath.Join(j.Dir, DecisionsFile), os.O_CREATE|os.O_RDWR, 0o644)

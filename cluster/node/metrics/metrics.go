@@ -16,6 +16,7 @@ import (
 	"time"
 	"unicode"
 
+	"tributary/internal/private"
 	"tributary/ledger"
 	"tributary/measure"
 	"tributary/protocol"
@@ -108,7 +109,7 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 func (m *Recorder) Open() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := os.MkdirAll(m.dir, 0o755); err != nil {
+	if err := private.MakeDir(m.dir); err != nil {
 		m.log.Warn("metrics are not written", "err", err)
 		return
 	}

@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"tributary/internal/private"
 )
 
 // sockets returns the two possible paths of the Unix socket on which the process with the data folder dir answers
@@ -25,7 +27,7 @@ func sockets(dir string) []string {
 // ready. ServeHealth fails if another process already answers for dir. If it cannot open a socket for another reason,
 // it only logs a warning.
 func ServeHealth(ctx context.Context, dir string, log *slog.Logger, state func() error) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := private.MakeDir(dir); err != nil {
 		return fmt.Errorf("health: %w", err)
 	}
 	l, err := listen(dir)

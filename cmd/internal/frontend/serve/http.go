@@ -18,6 +18,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 	"tributary/internal/guard"
+	"tributary/internal/private"
 )
 
 // metricsFlags holds the flags of the HTTP endpoint for Prometheus and for process supervisors.
@@ -61,7 +62,7 @@ func LoadOrCreateToken(file, made string) (string, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("token: %w", err)
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+	if err := private.MakeDir(filepath.Dir(file)); err != nil {
 		return "", fmt.Errorf("token: %w", err)
 	}
 	if err := os.WriteFile(file, []byte(made+"\n"), 0o600); err != nil {

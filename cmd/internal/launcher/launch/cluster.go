@@ -23,6 +23,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
+	"tributary/internal/private"
 )
 
 // Names in the folder of `tributary run`.
@@ -111,6 +112,7 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: wait for it, or choose another --dir", err)
 	}
+	private.Close(state)
 	l.backup = l.backupFile()
 	if err := l.backup.UnpackIfNewer(ctx, l.cmd.serverFolder()); err != nil {
 		if err = errors.Join(err, unlock()); !existed {

@@ -16,6 +16,7 @@ import (
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
+	"tributary/internal/private"
 	"tributary/internal/runstore"
 )
 
@@ -193,7 +194,7 @@ func (f Folder) Write(note Note) error {
 // Prepare makes the folder fit the plan in note, and writes the note. It deletes what --fresh has given up, empties
 // outdated stores, and gathers the checkpoints of places that no machine has. It can be repeated after a crash.
 func (f Folder) Prepare(note Note, say func(string, ...any)) error {
-	if err := os.MkdirAll(f.state(""), 0o755); err != nil {
+	if err := private.MakeDir(f.state("")); err != nil {
 		return err
 	}
 	turn := flock.New(f.state(prepareLock))

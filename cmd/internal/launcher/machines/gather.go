@@ -8,13 +8,14 @@ import (
 	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 	"tributary/ledger"
 )
 
 // gather moves the jobs in one server's folder into another's, and what is left over into the folder aside.
 func gather(from, to, aside string) error {
 	entries, err := os.ReadDir(from)
-	if err := cmp.Or(err, os.MkdirAll(to, 0o755)); err != nil {
+	if err := cmp.Or(err, private.MakeDir(to)); err != nil {
 		return err
 	}
 	for _, e := range entries {

@@ -11,6 +11,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 )
 
 // Locks keeps a second launcher of a place, and any run without a list, out of a folder.
@@ -48,16 +49,26 @@ func (l *Locks) Reserve() (held string) {
 // Mark creates the launcher's folder and locks the place, so that commands can tell that the launcher runs. It reports
 // whether the launcher holds that lock. It is safe for concurrent use with [Locks.Take].
 func (l *Locks) Mark() bool {
-	if os.MkdirAll(l.folder.Launcher(), 0o755) != nil {
+	if l.folder.makeDirs() != nil {
 		return false
 	}
 	mine, _ := l.place.TryLock() // Take reports errors.
 	return mine
 }
 
+// makeDirs creates the run's folder and the launcher's, both private.
+func (f Folder) makeDirs() error {
+	if _, err := rundir.MakeDir(f.Dir, ""); err != nil {
+		return err
+	}
+	private.Close(f.state(""))
+	_, err := rundir.MakeDir(f.Launcher(), "")
+	return err
+}
+
 // Take creates the launcher's folder, and takes the locks that it does not hold yet.
 func (l *Locks) Take() error {
-	if _, err := rundir.MakeDir(l.folder.Launcher(), ""); err != nil {
+	if err := l.folder.makeDirs(); err != nil {
 		return err
 	}
 	const retry = 10 * time.Millisecond

@@ -9,6 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 )
 
 // Met is what a launcher records of a run that it has met, until it takes part in it. Without this record, waiting
@@ -67,7 +68,7 @@ func (f Folder) Enrol(plan Plan) error {
 	if own := notes[f.Place]; own.Plan.Run == plan.Run && (own.Term > 0 || own.Plan.Store >= plan.Store) {
 		return nil
 	}
-	if err := errors.Join(os.RemoveAll(f.Broker()), os.MkdirAll(f.state(""), 0o755)); err != nil {
+	if err := errors.Join(os.RemoveAll(f.Broker()), private.MakeDir(f.state(""))); err != nil {
 		return err
 	}
 	if !rundir.Exists(f.state(prepareLock)) {

@@ -12,6 +12,7 @@ import (
 	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 	"tributary/job"
 )
 
@@ -61,7 +62,7 @@ func (f Folder) InheritJobs(v View) error {
 		}
 		for _, name := range other.Jobs() {
 			if from, to := other.Job(name), f.Job(name); submissionIn(from) > submissionIn(to) {
-				err = errors.Join(err, os.MkdirAll(to, 0o755), copyFile(from, to, metrics.SnapshotFile),
+				err = errors.Join(err, private.MakeDir(to), copyFile(from, to, metrics.SnapshotFile),
 					copyFile(from, to, metrics.DecisionsFile), copyFile(from, to, export.LabelFile))
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 	"tributary/job"
 	"tributary/ledger"
 )
@@ -99,7 +100,7 @@ func (f *BackupFile) unpackFrom(ctx context.Context, in io.Reader, how reading) 
 
 // unpackInto replaces the folder dir with the verified files of a backup. After an error, it removes the folder.
 func unpackInto(dir string, b *export.BackupReader) error {
-	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil { // A killed launcher may have left dir.
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil { // A killed launcher may have left dir.
 		return err
 	}
 	if err := b.Unpack(dir); err != nil {
@@ -141,7 +142,7 @@ func (f *BackupFile) Install(ctx context.Context, store authority.Authority, ser
 		return nil
 	}
 	if f.unpacked {
-		if err := errors.Join(withdraw(ctx, store, f.job), os.MkdirAll(serverDir, 0o755)); err != nil {
+		if err := errors.Join(withdraw(ctx, store, f.job), private.MakeDir(serverDir)); err != nil {
 			return err
 		}
 		if err := f.replaceFolder(filepath.Join(serverDir, f.job)); err != nil {

@@ -23,6 +23,7 @@ import (
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
+	"tributary/internal/private"
 	"tributary/ledger"
 )
 
@@ -250,7 +251,7 @@ func (f *fetcher) install(x machines.Fetch, r jobRecord) error {
 // create makes the folder of a job appear at once. It replaces that of a deleted job with the same name.
 func (f *fetcher) create(dir string, label []byte, decided *ledger.Record) error {
 	draft := filepath.Join(f.m.Folder.Launcher(), "fetched-job")
-	if err := errors.Join(os.RemoveAll(draft), writeRecord(draft, label, decided), os.MkdirAll(filepath.Dir(dir), 0o755)); err != nil {
+	if err := errors.Join(os.RemoveAll(draft), writeRecord(draft, label, decided), private.MakeDir(filepath.Dir(dir))); err != nil {
 		return err
 	}
 	if old, err := export.JobIn(dir); err == nil && !export.HasJob(draft, old) {

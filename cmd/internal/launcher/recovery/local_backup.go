@@ -19,6 +19,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/private"
 	"tributary/measure"
 )
 
@@ -241,7 +242,7 @@ func (k *LocalBackups) write(ctx context.Context, c Cluster, name string, progre
 // makeRoom creates the folder, and returns an error unless its disk has room for a file of that size, and then still for
 // the server's next checkpoint. A write that fills the disk would make the broker and the server fail too.
 func makeRoom(dir string, size int64) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := private.MakeDir(dir); err != nil {
 		return err
 	}
 	needed := 2 * size

@@ -13,6 +13,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/checkpoint"
+	"tributary/internal/private"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -87,11 +88,11 @@ func PrepareUndo(dir string) func(made string) {
 	}
 }
 
-// MakeDir creates the folder dir and returns its path. If dir is empty, it creates runs/NAME-TIME, with a numeric
+// MakeDir creates the private folder dir and returns its path. If dir is empty, it creates runs/NAME-TIME, with a numeric
 // suffix if that exists.
 func MakeDir(dir, name string) (string, error) {
 	if dir != "" {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
+		if err := private.MakeDir(dir); err != nil {
 			return "", noFolder(dir, err)
 		}
 		return dir, nil
@@ -102,7 +103,7 @@ func MakeDir(dir, name string) (string, error) {
 	}
 	dir = base
 	for i := 2; ; i++ {
-		switch err := os.Mkdir(dir, 0o755); {
+		switch err := os.Mkdir(dir, 0o700); {
 		case err == nil:
 			return dir, nil
 		case !errors.Is(err, fs.ErrExist):

@@ -18,6 +18,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/proc"
+	"tributary/internal/private"
 	"tributary/job"
 	"tributary/search"
 	"tributary/worker"
@@ -139,7 +140,7 @@ func (r *Runner) Run(ctx context.Context, submission job.SubmissionID, t *search
 
 // execute runs the command to its end. An error means that the trial has no result, because ctx ended or this machine cannot run it.
 func (r *Runner) execute(ctx context.Context, t *search.Trial) (result, error) {
-	if err := os.MkdirAll(r.dir, 0o755); err != nil {
+	if err := private.MakeDir(r.dir); err != nil {
 		return result{}, err
 	}
 	log, err := os.OpenFile(LogFile(r.dir, t.Number), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
