@@ -30,6 +30,9 @@ type redialer struct {
 	// webSocket is true if the connection uses WebSocket, and therefore the proxy of the environment.
 	webSocket bool
 	ordered   bool // a name's addresses are tried in their order, and not at random
+	// sendsOwnToken is true if the connection has no credential; see [withOwnToken]. records is [Options.Records].
+	sendsOwnToken bool
+	records       string
 
 	mu          sync.Mutex
 	avoided     string    // the address of a silent broker; guarded by mu
@@ -64,6 +67,10 @@ func (d *redialer) Dial(_, address string) (net.Conn, error) {
 	}
 	s, err := d.open(address)
 	if err != nil {
+		return nil, err
+	}
+	if err := d.findOwnToken(s); err != nil {
+		s.Close()
 		return nil, err
 	}
 	d.current.Store(s)

@@ -47,7 +47,7 @@ func explain(err error, where string, file *credentials.File) error {
 // that were connected.
 func whyRefused(err error, file *credentials.File) string {
 	if file == nil {
-		return "check --token, --creds, --nkey or the password in --nats"
+		return "check --token, --creds, --nkey or the password in --nats; a broker that was started without them admits only its own Unix user, on its own address"
 	}
 	if fresh, err := credentials.Read(file.Path); err == nil { // the connection uses a renewed file
 		file = fresh
@@ -113,14 +113,14 @@ const greetingWait = time.Second
 // within the time left. After a timeout only every fourth attempt tests for TLS, because that costs the broker another
 // connection. earlier is the number of all earlier attempts.
 func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int, left time.Duration) (*nats.Conn, error) {
-	dialer := &redialer{find: o.Find, webSocket: credentials.IsWebSocket(url)}
+	dialer := &redialer{find: o.Find, webSocket: credentials.IsWebSocket(url), sendsOwnToken: !hasLogin(url), records: o.Records}
 	patience := max(dialTimeout, min(dialTimeout<<min(timeouts, 3), left))
 	opts := slices.Concat(ConnOptions(o.Name), []nats.Option{nats.Timeout(patience), nats.SetCustomDialer(dialer)}, o.Extra)
 	if o.Find != nil {
 		opts = append(opts, nats.SetCustomDialer(dialer), nats.IgnoreDiscoveredServers())
 		dialer.prefers.Store(earlier == 0) // The preferred broker may be down, so later attempts take any.
 	}
-	opts = append(opts, withOwnLookups, withoutFixedTimeouts)
+	opts = append(opts, withOwnLookups, withoutFixedTimeouts, withOwnToken)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	testsTLS := timeouts == 0 || earlier%4 == 0

@@ -128,8 +128,11 @@ func (s *selector) probe(ctx context.Context, address string) Reach {
 	options := s.options
 	options.AllowReconnect, options.NoCallbacksAfterClientClose = false, true
 	options.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {}
-	options.CustomDialer = &redialer{webSocket: s.dialer.webSocket,
+	d := &redialer{webSocket: s.dialer.webSocket, sendsOwnToken: s.dialer.sendsOwnToken, records: s.dialer.records,
 		find: func(context.Context) (string, error) { return address, ctx.Err() }}
+	if options.CustomDialer = d; d.sendsOwnToken {
+		options.TokenHandler = d.ownToken // The connection's token is not for this address.
+	}
 	nc, err := options.Connect()
 	if err != nil {
 		return Reach{}

@@ -11,6 +11,7 @@ type socket struct {
 	net.Conn
 	address  string // as it was dialled
 	proxied  bool   // it is a tunnel through an HTTP proxy
+	token    string // of this user's own broker at the other end, if the client needs it
 	received atomic.Uint64
 	written  atomic.Uint64
 	writing  atomic.Bool // a call of Write has not returned

@@ -55,7 +55,7 @@ var contents = []chapter{
 	}},
 	{"Operate a cluster", []listedPage{
 		{"cluster.md", "Clusters", 1200, "How do I start `ps` and `worker` processes, with gossip or in containers? Which ports do they need?"},
-		{"security.md", "Security", 1300, "How do I set up TLS and credentials? Which processes are trusted? What about proxies?"},
+		{"security.md", "Security", 1500, "Can other users reach my run? How do I set up TLS and credentials? Which processes are trusted? What about proxies?"},
 		{"operations.md", "Operations", 1300, "How do I stop, back up and restore jobs, add or remove servers, and use replicas?"},
 		{"compatibility.md", "Compatibility", 400, "What stays compatible? Can processes of different versions work together?"},
 		{"../CHANGELOG.md", "Changelog", 0, "What has changed in each release, and how do I upgrade?"},

@@ -110,7 +110,7 @@ func TestProxyWithItsOwnCertificate(t *testing.T) {
 	}
 	proxy := behindProxy("http", 0, "--port", "0")
 	ps(1, "name its authority with --ca FILE", "jobs", "--nats", proxy)
-	ps(0, "no jobs", "jobs", "--nats", proxy, "--ca", path("ca.pem"))
+	ps(0, "no jobs", "jobs", "--nats", proxy, "--ca", path("ca.pem"), "--token", userToken(t))
 
 	ps(0, "", "keys", path("keys"), "--address", at[2])
 	proxy = behindProxy("https", 1, "--port", strconv.Itoa(port[2]), "--keys", path("keys/broker"))

@@ -76,7 +76,7 @@ func newSlowLink(t *testing.T, to string, rate float64) *slowLink {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, l.Close()) })
-	s := &slowLink{url: "nats://" + l.Addr().String(), to: strings.TrimPrefix(to, "nats://"), rate: rate}
+	s := &slowLink{url: "nats://" + userToken(t) + "@" + l.Addr().String(), to: strings.TrimPrefix(to, "nats://"), rate: rate}
 	go func() { // ends with the listener
 		for {
 			near, err := l.Accept()

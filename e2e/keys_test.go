@@ -156,11 +156,7 @@ func TestSwitchToKeys(t *testing.T) {
 	k.end()
 	k.nats.Close()
 
-	refused := start(t, "refused", "ps", "broker", "--port", "0", "--keys", filepath.Join(k.keys, "broker"), "--dir", old)
-	if code, _ := refused.exits(patience); code != 1 || !strings.Contains(refused.output(), "run ps restore") {
-		t.Errorf("exit code %d for the old store:\n%s", code, refused.output())
-	}
-	k.startBroker("new", "--port", strconv.Itoa(port[0]))
+	k.startBroker("old", "--port", strconv.Itoa(port[0]))
 	var addresses, pieces atomic.Int64
 	k.overhear(comm.FilesSubject(k.spec.Name, "*", "*"), func(m *wire.Message) {
 		if m.Kind == wire.Address {
@@ -171,8 +167,6 @@ func TestSwitchToKeys(t *testing.T) {
 	})
 	k.server("ps-1")
 	k.server("ps-2")
-	k.orphaned(1)
-	k.operate("restore", "--yes")
 	k.attach()
 	k.operate("resume", k.spec.Name)
 	k.site("a")

@@ -62,7 +62,7 @@ func TestPartition(t *testing.T) {
 	const near, far, url = "192.0.2.1", "192.0.2.2", "nats://u:p@192.0.2.1:4222"
 	here, dir := os.Getpid(), t.TempDir()
 	ip(t, here, "link set lo up", "link add near type veth peer name far", "addr add "+near+"/24 dev near", "link set near up")
-	start(t, "broker", "ps", "broker", "--host", near, "--user", "u", "--password", "p", "--dir", filepath.Join(dir, "broker")).says("broker at ", patience)
+	start(t, "broker", "ps", "broker", "--host", near, "--plaintext", "--user", "u", "--password", "p", "--dir", filepath.Join(dir, "broker")).says("broker at ", patience)
 	closed(t, os.WriteFile(filepath.Join(binDir, "apart"), []byte("#!/bin/sh\nexec unshare -n sh -c 'ip link set lo up; echo apart; exec \"$@\"' - \"$@\"\n"), 0o755))
 	apart := start(t, "ps-far", "apart", filepath.Join(binDir, "ps"), "serve", "--nats", url, "--name", "ps-far", "--dir", filepath.Join(dir, "ps-far"), "--direct", "off")
 	apart.says("apart", patience)
@@ -108,7 +108,7 @@ func bridgedBrokers(t *testing.T) (urls []string, pids []int) {
 	for i := range 3 {
 		name, host := fmt.Sprint("b", i), bridgedBroker(i)
 		p := start(t, name, t.Name(), filepath.Join(binDir, "ps"), "broker", "--cluster", "c", "--name", name,
-			"--dir", t.TempDir(), "--host", host, "--user", "u", "--password", "p",
+			"--dir", t.TempDir(), "--host", host, "--plaintext", "--user", "u", "--password", "p",
 			"--routes", "192.0.2.1:6222,192.0.2.2:6222,192.0.2.3:6222")
 		p.says("apart", patience)
 		ip(t, here, fmt.Sprintf("link add name to%d up master hub type veth peer name eth0 netns %d", i, p.pid()))

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"tributary/internal/loopback"
 )
 
 const (
@@ -93,6 +95,17 @@ func environment(t *testing.T) []string {
 		}
 	}
 	return env
+}
+
+// userToken returns the token of the brokers that tests start without a credential. Clients find it by themselves,
+// unless they connect through a proxy or are of another kind.
+func userToken(t *testing.T) string {
+	t.Helper()
+	token, err := loopback.UserToken()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
 }
 
 func tail(s string) string {

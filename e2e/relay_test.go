@@ -31,7 +31,7 @@ func newRelay(t *testing.T, brokerURL string) *relay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &relay{url: "nats://" + l.Addr().String()}
+	r := &relay{url: "nats://" + userToken(t) + "@" + l.Addr().String()}
 	var all sync.WaitGroup
 	var open []net.Conn
 	accepted := make(chan struct{})

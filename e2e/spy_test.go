@@ -36,7 +36,7 @@ func newSpy(t *testing.T, r *rig) *spy {
 	t.Helper()
 	r.spied = true
 	s := &spy{pushed: map[pushID]map[uint32]bool{}, floor: map[string]uint64{}, newest: map[string]uint64{}, holder: map[uint32]string{}}
-	nc, err := nats.Connect(r.url, comm.ConnOptions("spy")...)
+	nc, err := nats.Connect(r.url, append(comm.ConnOptions("spy"), nats.Token(userToken(t)))...)
 	if err != nil {
 		t.Fatal(err)
 	}

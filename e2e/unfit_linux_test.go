@@ -21,7 +21,7 @@ func TestLinkDropsLargePackets(t *testing.T) {
 	here, dir := os.Getpid(), t.TempDir()
 	ip(t, here, "link set lo up", "link add name bridge0 up type bridge", "addr add "+near+"/24 dev bridge0",
 		"link add name near up master bridge0 type veth peer name far", "link set bridge0 mtu 1499 gso_max_segs 1")
-	start(t, "broker", "ps", "broker", "--host", near, "--user", "u", "--password", "p", "--dir", filepath.Join(dir, "broker")).says("broker at ", patience)
+	start(t, "broker", "ps", "broker", "--host", near, "--plaintext", "--user", "u", "--password", "p", "--dir", filepath.Join(dir, "broker")).says("broker at ", patience)
 	closed(t, os.WriteFile(filepath.Join(binDir, "narrow"), []byte("#!/bin/sh\nexec unshare -n sh -c 'echo apart; exec \"$@\"' - \"$@\"\n"), 0o755))
 	serve := func(name string) []string {
 		return []string{"serve", "--nats", url, "--name", name, "--dir", filepath.Join(dir, name), "--direct", "off"}

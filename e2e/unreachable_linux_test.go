@@ -21,7 +21,7 @@ func TestUnreachableServerIsNamed(t *testing.T) {
 	}
 	here := os.Getpid()
 	ip(t, here, "link set lo up", "link add near type veth peer name far", "addr add 192.0.2.1/24 dev near", "link set near up")
-	start(t, "broker", "ps", "broker", "--host", "0.0.0.0", "--user", "u", "--password", "p", "--dir", t.TempDir()).says("broker at ", patience)
+	start(t, "broker", "ps", "broker", "--host", "0.0.0.0", "--plaintext", "--user", "u", "--password", "p", "--dir", t.TempDir()).says("broker at ", patience)
 	spec := moving(t, "servers=1", "workers=1")
 	r := &rig{t: t, dir: t.TempDir(), url: "nats://u:p@127.0.0.1:4222", spec: spec, procs: map[string]*proc{}}
 	server := r.server("ps-1", "--direct-at", "127.0.0.1:4300")

@@ -42,7 +42,7 @@ func roll(t *testing.T, old string, signal syscall.Signal, sets ...string) {
 	r := &rig{t: t, dir: t.TempDir(), port: "0", spec: spec, procs: map[string]*proc{}}
 	r.startBroker()
 	startOld := func(name string, args ...string) *proc {
-		return start(t, name, old, append(args, "--nats", r.url)...)
+		return start(t, name, old, append(args, "--nats", r.url, "--token", userToken(t))...)
 	}
 	for _, name := range []string{"ps-1", "ps-2", "ps-3"} {
 		r.procs[name] = startOld(name, "serve", "--name", name, "--dir", filepath.Join(r.dir, name))

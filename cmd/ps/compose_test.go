@@ -46,6 +46,9 @@ func TestComposeFile(t *testing.T) {
 			t.Errorf("service %s: %v", name, err)
 			continue
 		}
+		if k.Command() == "broker" {
+			delete(s.Environment, "TRIBUTARY_CREDS") // The manual runs commands in this container.
+		}
 		for env := range s.Environment {
 			if !slices.ContainsFunc(k.Flags(), func(f *kong.Flag) bool { return slices.Contains(f.Envs, env) }) {
 				t.Errorf("service %s sets %s, which %s does not read", name, env, k.Command())

@@ -39,6 +39,8 @@ var (
 	// ErrOpenToAll is returned by Start for a host that other machines can
 	// reach and no credentials. Retrying does not help.
 	ErrOpenToAll = errors.New("refusing to listen beyond this machine without credentials; use --keys, a token or a user and password, or listen on 127.0.0.1")
+	// ErrPlaintext is wrapped by Start for a host that other machines can reach, without Keys or Plaintext.
+	ErrPlaintext = errors.New("refusing to listen beyond this machine without TLS")
 )
 
 // readyTimeout is how long the server may take to listen after reading its store. It is also the interval between log
@@ -76,7 +78,13 @@ type Options struct {
 	Token          string
 	// Keys, from [keys.ReadBroker], turn on TLS and admit the holders of the cluster's credentials files.
 	Keys *keys.Broker
+	// OwnToken applies if there is none of these.
+	OwnToken OwnToken
+	// Plaintext allows a Host beyond loopback without Keys.
+	Plaintext bool
 }
+
+func (o Options) hasCredential() bool { return o.Keys != nil || o.User != "" || o.Token != "" }
 
 // String shows o with its secrets hidden.
 func (o Options) String() string {
@@ -133,15 +141,19 @@ func (o Options) validate() error {
 	if o.Keys != nil && (o.User != "" || o.Token != "") {
 		errs = append(errs, errors.New("a broker takes either --keys or a token or password; leave out --token and --user, and unset TRIBUTARY_TOKEN"))
 	}
-	if o.Keys == nil && o.User == "" && o.Token == "" && !loopback(o.Host) {
+	switch {
+	case isLoopback(o.Host) || o.Keys != nil:
+	case !o.Plaintext:
+		errs = append(errs, ErrPlaintext)
+	case !o.hasCredential():
 		errs = append(errs, ErrOpenToAll)
 	}
 	return errors.Join(errs...)
 }
 
-// loopback reports whether host is reachable only from this machine. It is false for every name but localhost, because
+// isLoopback reports whether host is reachable only from this machine. It is false for every name but localhost, because
 // DNS records may change.
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true
 	}
@@ -161,7 +173,8 @@ type Broker struct {
 	watchers sync.WaitGroup // mend and watchRoutes
 	progress routeWatch
 	keys     keysWatch // used by Start and then by mend
-	peers    sync.Map  // the names of all brokers to which there has been a route
+	records  ownRecords
+	peers    sync.Map // the names of all brokers to which there has been a route
 	once     sync.Once
 	err      error // the result of Close
 }
@@ -183,7 +196,10 @@ func Start(o Options) (*Broker, error) {
 	log := &natsLogger{log: o.Logger, fatal: make(chan string, 1)}
 	var srv *server.Server
 	var settings *server.Options
-	err := b.checkNewName()
+	err := b.chooseToken()
+	if err == nil {
+		err = b.checkNewName()
+	}
 	if err == nil {
 		settings, err = b.opts.settings()
 	}
@@ -196,7 +212,9 @@ func Start(o Options) (*Broker, error) {
 	}
 	srv.SetLogger(log, false, false)
 	b.srv = srv
-	err = b.waitReady(log)
+	if err = b.waitReady(log); err == nil {
+		err = b.publishToken()
+	}
 	if err == nil {
 		err = b.answer()
 		b.watchKeys(time.Now())
@@ -300,14 +318,13 @@ func (b *Broker) openStore() error {
 		_, err := os.Lstat(filepath.Join(b.opts.StoreDir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	})
-	unclaimed, err := b.opts.checkStoreKeys()
-	if err != nil {
+	if err := b.opts.checkStoreKeys(); err != nil {
 		return err
 	}
-	if err := b.opts.claimStore(); err != nil || !unclaimed {
+	if err := b.opts.claimStore(); err != nil {
 		return err
 	}
-	return writeSynced(filepath.Join(b.opts.StoreDir, accountFile), []byte(b.opts.Keys.Account+"\n"))
+	return b.opts.adoptStore()
 }
 
 // lockStore locks the store folder. Two servers would silently corrupt one store, and NATS itself takes no lock.
@@ -328,9 +345,9 @@ func (b *Broker) lockStore() error {
 // storeEntries are the files and folders that tie a store folder to the flags of its first start.
 var storeEntries = []string{server.JetStreamStoreDir, memberFile, accountFile, accountsDir}
 
-// closeStore unlocks the store. After a failed first start it empties it again, so that other flags can be tried.
+// closeStore removes the broker's records and unlocks the store. After a failed first start it empties it again, so that other flags can be tried.
 func (b *Broker) closeStore() error {
-	var errs []error
+	errs := []error{b.records.close()}
 	for _, name := range storeEntries {
 		if b.unused {
 			errs = append(errs, os.RemoveAll(filepath.Join(b.opts.StoreDir, name)))
@@ -405,6 +422,7 @@ func (b *Broker) Close() error {
 		if b.own != nil {
 			b.own.Close()
 		}
+		b.records.withdraw()
 		b.shutdown()
 		if err := b.closeStore(); err != nil {
 			b.err = fmt.Errorf("close broker store: %w", err)

@@ -155,8 +155,9 @@ func TestStartRefuses(t *testing.T) {
 		{"port held by a broker", Options{Port: port(t, held)}, ErrPortInUse, "choose another port"},
 		{"store in use", Options{StoreDir: held.opts.StoreDir}, ErrStoreInUse, held.opts.StoreDir},
 		{"store is a file", Options{StoreDir: file}, nil, "store folder"},
-		{"open to all", Options{Host: "0.0.0.0"}, ErrOpenToAll, "credentials"},
-		{"open to all by name", Options{Host: "example.org"}, ErrOpenToAll, "credentials"},
+		{"open to all", Options{Host: "0.0.0.0", Plaintext: true, OwnToken: TokenOfUser}, ErrOpenToAll, "credentials"},
+		{"without TLS", Options{Host: "0.0.0.0", Token: "secret"}, ErrPlaintext, "TLS"},
+		{"open to all by name", Options{Host: "example.org", Plaintext: true}, ErrOpenToAll, "credentials"},
 		{"user without password", Options{User: "u"}, nil, "go together"},
 		{"bad port", Options{Port: 70000}, nil, "70000"},
 		{"pending below payload", Options{MaxPending: 1}, nil, "not even one message"},
@@ -199,8 +200,8 @@ func TestCredentials(t *testing.T) {
 		o    Options
 		opt  nats.Option
 	}{
-		{"password", Options{Host: "0.0.0.0", User: "u", Password: "secret"}, nats.UserInfo("u", "secret")},
-		{"token", Options{Host: "0.0.0.0", Token: "secret"}, nats.Token("secret")},
+		{"password", Options{Host: "0.0.0.0", Plaintext: true, User: "u", Password: "secret"}, nats.UserInfo("u", "secret")},
+		{"token", Options{Host: "0.0.0.0", Plaintext: true, Token: "secret"}, nats.Token("secret")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := start(t, c.o)

@@ -1,12 +1,9 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -14,10 +11,6 @@ import (
 
 	"tributary/comm/keys"
 )
-
-// ErrOtherKeys is wrapped by Start if the store was written without keys and the broker has some, or the reverse, or
-// with the keys of another cluster. The store is not modified.
-var ErrOtherKeys = errors.New("the store belongs to other credentials")
 
 const (
 	// handshakeTimeout limits each stage in which a new connection proves itself: TLS, and then authentication.
@@ -39,10 +32,6 @@ func (o Options) secure(s *server.Options) error {
 	}
 	k := o.Keys
 	if k == nil {
-		if !loopback(o.Host) {
-			o.Logger.Warn("the broker listens beyond this machine without TLS, so the network can read its secret and all models; " +
-				"create keys with tributary keys DIR --address HOST:PORT, and start it with --keys DIR/broker")
-		}
 		return nil
 	}
 	resolver, err := server.NewDirAccResolver(filepath.Join(s.StoreDir, accountsDir), 0, syncEvery, server.NoDelete)
@@ -90,31 +79,6 @@ func (o Options) newServer(settings *server.Options) (*server.Server, error) {
 func (o Options) hasStream() bool {
 	streams, _ := os.ReadDir(filepath.Join(o.StoreDir, server.JetStreamStoreDir, o.Keys.Account, "streams")) // A new store lacks the folder.
 	return len(streams) > 0
-}
-
-// checkStoreKeys returns an error if the store belongs to another account than the broker's. NATS keeps a store for
-// each account, so the broker would seem to have lost all jobs. It reports whether the store is new and needs accountFile.
-func (o Options) checkStoreKeys() (unclaimed bool, err error) {
-	text, err := os.ReadFile(filepath.Join(o.StoreDir, accountFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, err
-	}
-	_, err = os.Stat(filepath.Join(o.StoreDir, server.JetStreamStoreDir))
-	used, was, how := err == nil, strings.TrimSpace(string(text)), ""
-	switch {
-	case o.Keys == nil && was == "", o.Keys != nil && was == o.Keys.Account:
-		return false, nil
-	case was == "" && !used:
-		return true, nil
-	case was == "":
-		how = "without --keys"
-	case o.Keys == nil:
-		how = "with --keys"
-	default:
-		how = "with the --keys of another cluster"
-	}
-	return false, fmt.Errorf("%w: %s was written %s; to switch, start the cluster as before, run tributary stop for each job, "+
-		"restart the brokers with an empty --dir and the servers with their folders, and run tributary restore", ErrOtherKeys, o.StoreDir, how)
 }
 
 // keysWatch is the state of the periodic check of a broker's keys.

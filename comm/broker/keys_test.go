@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,16 +16,6 @@ import (
 	"tributary/comm/keys"
 	"tributary/internal/ports"
 )
-
-func TestWarningWithoutTLS(t *testing.T) {
-	for host, want := range map[string]bool{"0.0.0.0": true, "127.0.0.1": false} {
-		var log strings.Builder
-		err := Options{Host: host, Token: "secret", Logger: slog.New(slog.NewTextHandler(&log, nil))}.secure(&server.Options{})
-		if err != nil || strings.Contains(log.String(), "without TLS") != want {
-			t.Errorf("host %s: %v, log %q", host, err, &log)
-		}
-	}
-}
 
 func TestWebSocketNeedsTheToken(t *testing.T) {
 	b := start(t, Options{Token: "secret", WebSocket: -1})

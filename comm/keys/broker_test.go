@@ -272,7 +272,7 @@ func TestStoreOfOtherKeys(t *testing.T) {
 	f, _ := create(t, "127.0.0.1")
 	other, _ := create(t, "127.0.0.1")
 	kinds := []*keys.Broker{nil, brokerKeys(f), brokerKeys(other)}
-	for _, was := range kinds[:2] {
+	for _, was := range kinds[1:2] {
 		dir := t.TempDir()
 		noError(t, start(t, broker.Options{StoreDir: dir, Keys: was}).Close())
 		before := contents(t, dir)

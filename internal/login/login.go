@@ -25,6 +25,7 @@ type Settings struct {
 	Join             []string
 	GossipKey, Token string
 	Creds, NKey, CA  string // These are paths of files.
+	Records          string // Records is [comm.Options.Records].
 }
 
 // CredsFile returns the parsed file Creds, or nil if there is none or it cannot be read. [comm.DialNATS] reports why a
@@ -68,7 +69,7 @@ func DecodeGossipKey(text string) (key []byte, ok bool) {
 // Broker returns the address and the credentials for a connection to the broker. The function find looks for a broker
 // by gossip, and may be nil. Broker fails only if the file NKey is unusable.
 func (s Settings) Broker(find func(context.Context) (string, error)) (comm.Options, error) {
-	o := comm.Options{URL: s.NATS, Creds: s.Creds}
+	o := comm.Options{URL: s.NATS, Creds: s.Creds, Records: s.Records}
 	if s.NKey != "" {
 		key, err := nats.NkeyOptionFromSeed(s.NKey)
 		if err != nil {

@@ -147,6 +147,7 @@ def measure(turns: int, steps: int) -> None:
         start(
             ps,
             "broker",
+            "--plaintext",
             "--host",
             ADDRESSES[0],
             "--dir",

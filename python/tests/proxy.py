@@ -1,9 +1,17 @@
 """A loopback proxy in front of a test's broker that counts bytes and limits their rate."""
 
 import contextlib
+import os
+import pathlib
 import socket
 import threading
 import time
+
+
+def user_token() -> str:
+    """Returns the token of the tests' brokers. Clients send it by themselves only to a broker's own port."""
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return pathlib.Path(state, "tributary", "token").read_text().strip()
 
 
 class Proxy:
@@ -15,7 +23,7 @@ class Proxy:
         self.up: list[tuple[float, int]] = []
         self.down: list[tuple[float, int]] = []
         self.listener = socket.create_server(("127.0.0.1", 0))
-        self.nats = f"nats://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.nats = f"nats://{user_token()}@127.0.0.1:{self.listener.getsockname()[1]}"
         self.free, self.lock = [0.0, 0.0], threading.Lock()  # when each direction is
         threading.Thread(target=self._accept, daemon=True).start()
 

@@ -19,6 +19,7 @@ import (
 	"tributary/comm/broker"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/loopback"
 )
 
 // benchTransportCmd measures the throughput of messages between two processes, over each transport.
@@ -135,12 +136,12 @@ func (c *benchTransportCmd) take(ctx context.Context) error {
 		fmt.Println(e.Addr())
 		return e.Run(ctx)
 	}
-	b, err := broker.Start(broker.Options{Host: "127.0.0.1"})
+	b, err := broker.Start(broker.Options{OwnToken: broker.TokenOfUser})
 	if err != nil {
 		return err
 	}
 	if c.Take == "nats" {
-		nc, err := nats.Connect(b.URL())
+		nc, err := nats.Connect(b.URL(), nats.Token(b.Token()))
 		if err != nil {
 			return err
 		}
@@ -255,7 +256,11 @@ func (c *benchTransportCmd) sender(ctx context.Context, tail []byte, arrived fun
 			return err
 		}, nil
 	case "nats":
-		nc, err := nats.Connect(c.At)
+		token, err := loopback.UserToken()
+		if err != nil {
+			return nil, err
+		}
+		nc, err := nats.Connect(c.At, nats.Token(token))
 		if err != nil {
 			return nil, err
 		}

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -15,11 +14,13 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm"
+	"tributary/internal/loopback"
 	"tributary/watch"
 )
 
 // defaultBroker is the address that commands use if no flag names a cluster.
-var defaultBroker = strings.TrimPrefix(nats.DefaultURL, "nats://")
+var defaultBroker = netip.MustParseAddrPort(strings.TrimPrefix(nats.DefaultURL, "nats://"))
 
 // A query describes what a command looks for.
 type query struct {
@@ -40,7 +41,7 @@ type location struct {
 }
 
 // locate decides for every command which cluster or run it uses. An argument that is a folder names its run. Otherwise,
-// flags that name a cluster win, then a broker on the default port, then the runs in runs/.
+// flags that name a cluster win, then the user's broker on the default port, then the runs in runs/.
 //
 // If no run serves the command, it waits for the default broker, which may be starting. locate then prints what would
 // work with the runs, and stores that advice in the flags for the error at the end of the wait.
@@ -53,7 +54,7 @@ func locate(flags *follow.ClusterFlags, q query) (location, error) {
 	}
 	runs := localrun.All()
 	switch {
-	case len(runs) == 0 || listens(defaultBroker):
+	case len(runs) == 0 || hasDefaultBroker(flags):
 		return location{}, nil
 	case q.job != nil:
 		return locateJob(flags, q, runs)
@@ -139,12 +140,23 @@ func awaitBroker(flags *follow.ClusterFlags, advice string) (location, error) {
 	return location{}, nil
 }
 
-func listens(address string) bool {
-	conn, err := net.DialTimeout("tcp", address, time.Second)
-	if err == nil {
-		conn.Close() // Nothing was sent.
+// hasDefaultBroker reports whether the broker on the default port is this user's: the user has started it, or it demands
+// a credential and accepts that of the flags.
+func hasDefaultBroker(flags *follow.ClusterFlags) bool {
+	if token, starting := loopback.Token(defaultBroker, ""); token != "" || starting != nil {
+		return true
 	}
-	return err == nil
+	if flags.Token == "" && flags.Creds == "" && flags.NKey == "" {
+		return false
+	}
+	probe := flags.Broker
+	probe.NATS, probe.Wait = "nats://"+defaultBroker.String(), 0
+	conn, err := probe.Dial(context.Background(), "tributary", nil)
+	if err != nil {
+		return false
+	}
+	defer conn.Close() // Nothing was sent.
+	return comm.Raw(conn).AuthRequired()
 }
 
 func (q query) endedAdvice(run *localrun.Run) string {

@@ -2,7 +2,7 @@ package ctl
 
 import (
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -10,8 +10,10 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm/broker"
 )
 
 func must(t *testing.T, err error) {
@@ -43,7 +45,7 @@ func makeRuns(t *testing.T) {
 	}
 	activate(t, "live")
 	usual := defaultBroker
-	defaultBroker = "no port"
+	defaultBroker = netip.AddrPort{}
 	t.Cleanup(func() { defaultBroker = usual })
 }
 
@@ -122,12 +124,34 @@ func TestLocate(t *testing.T) {
 	expectLocation(t, query{allRuns: true}, "", "waits: ")
 }
 
+func startDefaultBroker(t *testing.T, o broker.Options) {
+	b, err := broker.Start(o)
+	must(t, err)
+	t.Cleanup(func() { must(t, b.Close()) })
+	defaultBroker = netip.MustParseAddrPort(strings.TrimPrefix(b.URL(), "nats://"))
+}
+
+func TestBrokerOfAnotherUserDoesNotHideRuns(t *testing.T) {
+	makeRuns(t)
+	const run, cluster = `asks "nats://live" for "a"`, `asks "" for "a"`
+	for _, c := range []struct{ demanded, given, want string }{
+		{"theirs", "", run}, {"theirs", "mine", run}, {"", "", run}, {"", "mine", run}, {"mine", "mine", cluster},
+	} {
+		startDefaultBroker(t, broker.Options{Token: c.demanded})
+		flags := &follow.ClusterFlags{}
+		flags.Token = cli.Secret(c.given)
+		job := "a"
+		_, err := locate(flags, query{job: &job})
+		if got := fmt.Sprintf("asks %q for %q", flags.NATS, job); err != nil || got != c.want {
+			t.Errorf("%+v: got %s, %v", c, got, err)
+		}
+	}
+}
+
 func TestDefaultBrokerWinsOverNamesButNotOverFolders(t *testing.T) {
 	makeRuns(t)
-	broker, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer broker.Close()
-	defaultBroker = broker.Addr().String()
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	startDefaultBroker(t, broker.Options{OwnToken: broker.TokenOfUser})
 	expectLocation(t, query{}, "a", `asks "" for "a"`)
 	expectLocation(t, query{allRuns: true}, "", `asks ""`)
 	expectLocation(t, query{}, "runs/live", `asks "nats://live" for "a"`)

@@ -28,7 +28,7 @@ func (c *StatusCmd) absenceAt(at location) localrun.Absence {
 // [locate] finds no run in that launcher's folder. As there, a cluster comes before the runs, unless the argument is a path.
 func (c *StatusCmd) onReplacement() (_ watch.Status, is bool) {
 	s, is := localrun.OnReplacement(c.Job)
-	return s, is && (localrun.IsPath(c.Job) || !c.NamesCluster() && !listens(defaultBroker))
+	return s, is && (localrun.IsPath(c.Job) || !c.NamesCluster() && !hasDefaultBroker(&c.ClusterFlags))
 }
 
 // printStanding prints the status of a stalled job, which the store cannot describe.

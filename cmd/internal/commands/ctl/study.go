@@ -24,7 +24,7 @@ func namesStudy(flags *follow.ClusterFlags, arg string) bool {
 	if !rundir.IsStudy(arg) {
 		return false
 	}
-	return localrun.IsPath(arg) || !flags.NamesCluster() && localrun.Find(arg) == nil && !listens(defaultBroker)
+	return localrun.IsPath(arg) || !flags.NamesCluster() && localrun.Find(arg) == nil && !hasDefaultBroker(flags)
 }
 
 // explainUnstored improves the error with which the cluster's store has answered for a job, if a study has that name.

@@ -297,18 +297,18 @@ func (u *Runner) run(ctx context.Context) error {
 
 // start starts the broker and the servers, submits the job and starts its workers.
 func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
-	url := u.cmd.NATS
+	url, token := u.cmd.NATS, u.cmd.Token
 	if !u.cmd.external() {
 		var err error
-		if u.broker, err = broker.Start(broker.Options{StoreDir: filepath.Join(u.dir, "broker"), Logger: u.log}); err != nil {
+		if u.broker, err = broker.Start(broker.Options{StoreDir: rundir.StoreOfUp(u.dir), OwnToken: broker.TokenOfRun, Logger: u.log}); err != nil {
 			return err
 		}
-		url = u.broker.URL()
+		url, token = u.broker.URL(), cli.Secret(u.broker.Token())
 		if err := rundir.WritePort(u.dir, url); err != nil {
 			return err
 		}
 	}
-	h := serve.Host{URL: url, Token: u.cmd.Token, Creds: u.cmd.Creds, Broker: u.broker, Log: u.log}
+	h := serve.Host{URL: url, Token: token, Creds: u.cmd.Creds, Broker: u.broker, Log: u.log}
 	if !u.cmd.Processes && u.broker != nil {
 		h.Tensors = comm.NewMemory()
 	}

@@ -28,6 +28,8 @@ type Broker struct {
 	Cluster
 	// Seen lists the processes known by gossip, to find a broker. If Seen is nil, Connect asks the members at --join.
 	Seen Lister `kong:"-"`
+	// Records is the folder in which the broker of a run has recorded its token, or "".
+	Records string `kong:"-"`
 	// Advice, if set, is the last line of the error if no broker appears. It replaces the advice to start a broker.
 	Advice string `kong:"-"`
 }

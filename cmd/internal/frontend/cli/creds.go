@@ -10,7 +10,8 @@ import (
 )
 
 func (b Broker) login() login.Settings {
-	return login.Settings{NATS: b.NATS, Join: b.Join, GossipKey: string(b.GossipKey), Token: string(b.Token), Creds: b.Creds, NKey: b.NKey, CA: b.CA}
+	return login.Settings{NATS: b.NATS, Join: b.Join, GossipKey: string(b.GossipKey), Token: string(b.Token), Creds: b.Creds, NKey: b.NKey, CA: b.CA,
+		Records: b.Records}
 }
 
 // CredsFile returns the parsed credentials file that --creds names. It returns nil if the flag is not set or the file

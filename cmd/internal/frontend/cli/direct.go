@@ -73,7 +73,7 @@ func (l *Link) Listen(addr string, b Broker, t Trust, log *slog.Logger) (e *dire
 	if ip, err := l.NATS().GetClientIP(); err == nil { // Other machines can probably reach the address that the broker sees.
 		host = ip.String()
 	}
-	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log, TrustedNetwork: t.TrustedNetwork}
+	o := direct.EndpointOptions{Closed: true, Allow: allowed, Connected: l.Data.Connected, Logger: log, TrustedNetwork: t.TrustedNetwork}
 	if o.Credentials, err = b.login().Direct(); err != nil {
 		return nil, "", err
 	}

@@ -52,7 +52,7 @@ func (c *BrokerCmd) checkRoutes() error {
 // m by calling the last argument. In a cluster m runs before the broker starts, because m finds the other brokers.
 func (c *BrokerCmd) start(ctx context.Context, o broker.Options, m *gossip.Member, gossips func()) (*broker.Broker, error) {
 	if c.ClusterName == "" {
-		b, err := broker.Start(o)
+		b, err := startBroker(o)
 		if err != nil || m == nil {
 			return b, err
 		}
@@ -79,5 +79,5 @@ func (c *BrokerCmd) start(ctx context.Context, o broker.Options, m *gossip.Membe
 			cli.Waiting("waiting for another broker of cluster " + c.ClusterName + " to join the gossip")
 		}
 	}
-	return broker.Start(o)
+	return startBroker(o)
 }

@@ -21,6 +21,7 @@ type KeysCmd struct {
 	Address []string `help:"Create TLS keys and credentials for the brokers at these addresses; with --add, the addresses for that file." env:"-" placeholder:"HOST:PORT"`
 	Proxy   bool     `help:"A proxy terminates TLS at --address: clients use WebSocket and verify its host name with the system's authorities." env:"-"`
 	Valid   validity `help:"How long new files are valid, as in 90d (default: 10y, or with --renew as long as the old one was)." env:"-" placeholder:"DURATION"`
+	Group   bool     `help:"With --address, let the file's group read operator.creds, for commands that run as another user." env:"-"`
 	Add     string   `help:"Create NAME.creds, which allows working under that name." env:"-" placeholder:"NAME"`
 	Job     []string `help:"Limit the added file to these jobs." env:"-" placeholder:"JOB"`
 	Pool    bool     `help:"Let the added file work under any name, for replicas that share it; they can impersonate each other." env:"-"`

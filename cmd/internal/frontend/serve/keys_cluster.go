@@ -51,6 +51,8 @@ func (c *KeysCmd) checkFlags() error {
 		return errors.New("--revocations goes only with --nats, which says where the brokers are; run other changes as a command of their own")
 	case c.Add == "" && len(c.Address) == 0 && (c.Proxy || c.Valid != 0):
 		return errors.New("--proxy and --valid describe new files: add --address HOST:PORT or --add NAME")
+	case c.Group && (len(c.Address) == 0 || c.Add != ""):
+		return errors.New("--group applies to a cluster's keys: add --address HOST:PORT, and leave out --add")
 	case c.Add != "":
 		return c.party().Validate()
 	}
@@ -121,6 +123,11 @@ func (c *KeysCmd) open() (*keys.Folder, error) {
 	}
 	if err := keep(filepath.Join(c.Dir, "http"), rand.Text()); err != nil {
 		return nil, errors.Join(err, folder.Close())
+	}
+	if c.Group {
+		if err := os.Chmod(folder.Path(keys.Operator), 0o640); err != nil {
+			return nil, errors.Join(err, folder.Close())
+		}
 	}
 	path := func(name string) string { return shell.Quote(folder.Path(name)) }
 	if existed {

@@ -12,9 +12,12 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"golang.org/x/sync/errgroup"
 
 	"tributary/cluster"
@@ -25,6 +28,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
+	"tributary/internal/shell"
 	"tributary/job"
 )
 
@@ -83,7 +87,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	}
 	var b *broker.Broker
 	if c.Embed {
-		if b, err = broker.Start(embedded); err != nil {
+		if b, err = startBroker(embedded); err != nil {
 			return err
 		}
 		defer b.Close()
@@ -224,15 +228,31 @@ type listenFlags struct {
 	Password  cli.Secret `help:"The user's password, or @FILE."`
 	Keys      string     `help:"Use TLS and admit the holders of credentials files, with the folder DIR/broker from the command keys." type:"path" placeholder:"DIR"`
 	WebSocket int        `name:"websocket" help:"Also accept WebSocket clients on this port, such as 443." placeholder:"PORT"`
+	Plaintext bool       `help:"Allow a --host that other machines reach without --keys. The network can then read the token or password, and all models."`
 }
 
 func (l listenFlags) options(dir string, token cli.Secret, log *slog.Logger) (o broker.Options, err error) {
 	o = broker.Options{Host: l.Host, Port: l.Port, WebSocket: l.WebSocket, User: l.User, Password: string(l.Password), Token: string(token),
-		StoreDir: dir, Logger: log}
+		OwnToken: broker.TokenOfUser, Plaintext: l.Plaintext, StoreDir: dir, Logger: log}
 	if l.Keys != "" {
 		o.Keys, err = keys.ReadBroker(l.Keys, time.Now())
 	}
 	return o, err
+}
+
+// startBroker is [broker.Start], with the commands that help if the broker lacks TLS.
+func startBroker(o broker.Options) (*broker.Broker, error) {
+	b, err := broker.Start(o)
+	if !errors.Is(err, broker.ErrPlaintext) {
+		return b, err
+	}
+	host := strings.Trim(o.Host, "[]")
+	if ip, bad := netip.ParseAddr(host); bad == nil && ip.IsUnspecified() {
+		host, _ = os.Hostname() // The user sees the command, and can correct it.
+	}
+	address := net.JoinHostPort(host, strconv.Itoa(cmp.Or(max(o.Port, 0), nats.DefaultPort)))
+	return nil, fmt.Errorf("%w; add --plaintext if you trust the network, or give it --keys secure/broker and no token, after: tributary keys secure --address %s",
+		err, shell.Quote(address))
 }
 
 func (l listenFlags) printAddresses(b *broker.Broker) {

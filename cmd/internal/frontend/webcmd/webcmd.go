@@ -19,6 +19,7 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm/broker"
 	"tributary/internal/guard"
 	"tributary/internal/shell"
 )
@@ -131,7 +132,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 }
 
 // DialRun returns an implementation of [web.Server.Dial], which connects to the broker of the run in a folder. It reads
-// only a port number from the folder and dials 127.0.0.1, so a folder cannot direct it to another machine.
+// only a port number and a token from the folder and dials 127.0.0.1, so a folder cannot direct it to another machine.
 func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, func()) {
 	return func(dir string) (web.Cluster, func()) {
 		f, err := os.Open(filepath.Join(dir, rundir.PortFile))
@@ -144,12 +145,16 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 		if cmp.Or(err, perr) != nil {
 			return nil, nil
 		}
-		broker := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}
-		link, err := broker.Connect(ctx, "tributary web", log)
+		records := broker.Records(rundir.StoreOfUp(dir))
+		if !rundir.Exists(records) {
+			records = broker.Records(rundir.StoreOfRun(dir))
+		}
+		access := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Records: records, Wait: time.Second}
+		link, err := access.Connect(ctx, "tributary web", log)
 		if err != nil {
 			return nil, nil
 		}
-		c, err := ClusterSource(ctx, link, broker)
+		c, err := ClusterSource(ctx, link, access)
 		if err != nil {
 			link.Close()
 			return nil, nil

@@ -2,7 +2,6 @@ package launch
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -13,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cmd/internal/frontend/cli"
-	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
 	"tributary/comm/credentials"
@@ -25,8 +22,7 @@ import (
 // These name the secrets in the run's folder. They lie outside clusterDir, so --fresh keeps them, and the copies on
 // other machines stay valid.
 const (
-	keysDir         = "keys"
-	brokerTokenFile = "token"
+	keysDir = "keys"
 	// poolName is the name of the credentials that the other machines share.
 	poolName = "workers"
 )
@@ -54,12 +50,12 @@ func freePort(listen, wanted string) (int, error) {
 }
 
 // chooseAccess sets up authentication in the broker's options o, and records how to connect: this machine uses the host
-// local, and other machines the host public. --host uses TLS and credentials files unless --token is given. An existing
-// store keeps its authentication method, because NATS cannot move a store to another account.
+// local, and other machines the host public. --host uses TLS and credentials files unless --token is given, and the
+// folder then keeps them. Without either flag the broker makes a token, which clients find in its store.
 func (l *launcher) chooseAccess(o *broker.Options, local, public string) error {
 	c, r := l.cmd, l.cluster
 	local, public = net.JoinHostPort(local, strconv.Itoa(o.Port)), net.JoinHostPort(public, strconv.Itoa(o.Port))
-	used, withKeys := broker.StoreKeys(o.StoreDir)
+	withKeys := broker.StoreHasKeys(o.StoreDir)
 	if withKeys && c.Token != "" {
 		return fmt.Errorf("the run in %s uses credentials files: leave out --token (and TRIBUTARY_TOKEN), or start over with --fresh", c.Dir)
 	}
@@ -67,23 +63,18 @@ func (l *launcher) chooseAccess(o *broker.Options, local, public string) error {
 	if err != nil {
 		return err
 	}
-	if withKeys || !used && c.Host != "" && c.Token == "" {
+	if withKeys || c.Host != "" && c.Token == "" {
 		r.access.NATS = "tls://" + local
 		return r.useKeys(o, filepath.Join(dir, keysDir), "tls://"+public)
 	}
 	r.access.NATS, r.access.Token, r.flags = "nats://"+local, c.Token, "--nats "+shell.Quote("nats://"+public)
 	if c.Token != "" {
 		r.flags += " --token TOKEN"
-	} else if c.Host != "" {
-		r.secretFile = filepath.Join(dir, brokerTokenFile)
-		token, err := serve.LoadOrCreateToken(r.secretFile, rand.Text())
-		if err != nil {
-			return err
-		}
-		r.access.Token, r.flags = cli.Secret(token), r.flags+" --token "+shell.Quote("@"+r.secretFile)
-		l.out.say("the run in %s began without TLS, so it continues with a token and unencrypted traffic; --fresh starts over with TLS", c.Dir)
+	} else {
+		r.access.Records = broker.Records(rundir.StoreOfRun(dir))
 	}
-	o.Token, r.workerFlags = string(r.access.Token), r.flags
+	o.Token, o.OwnToken, o.Plaintext = string(c.Token), broker.TokenOfRun, c.Plaintext
+	r.workerFlags = r.flags
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 )
 
-// A folder keeps the kind of access that it began with, whatever the flags of later runs are.
+// A folder gets keys with --host, and keeps them whatever the flags of later runs are.
 func TestAccessOfFolder(t *testing.T) {
 	type run struct {
 		host  string
@@ -20,7 +20,7 @@ func TestAccessOfFolder(t *testing.T) {
 	for name, runs := range map[string][]run{
 		"keys":       {{here, "", "workers.creds"}, {"", "", "workers.creds"}, {here, "secret", "leave out --token"}},
 		"token":      {{here, "secret", "--token TOKEN"}, {here, "secret", "--token TOKEN"}},
-		"later host": {{"", "", "--nats nats://"}, {here, "", "--token @"}},
+		"later host": {{"", "", "--nats nats://"}, {here, "", "workers.creds"}},
 	} {
 		dir := t.TempDir()
 		for i, r := range runs {

@@ -46,7 +46,7 @@ type runCluster struct {
 	ownClients  int               // connections of this process to the broker
 	flags       string            // flags with which other commands reach the cluster, without secrets
 	workerFlags string            // like flags, but for `tributary run` on other machines
-	secretFile  string            // token or credentials file that other machines need, if created here
+	secretFile  string            // credentials file that other machines need, if created here
 	finished    map[string]uint64 // step count, by name, of each job that had finished before this run
 }
 
@@ -112,7 +112,7 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: wait for it, or choose another --dir", err)
 	}
-	private.Close(state)
+	private.Close(filepath.Join(dir, clusterDir))
 	l.backup = l.backupFile()
 	if err := l.backup.UnpackIfNewer(ctx, l.cmd.serverFolder()); err != nil {
 		if err = errors.Join(err, unlock()); !existed {
@@ -199,7 +199,7 @@ func (l *launcher) startServer(ctx context.Context, h serve.Host, o cluster.Opti
 func (l *launcher) startBroker(listen, local, public string) (b *broker.Broker, err error) {
 	c, r := l.cmd, l.cluster
 	for range 3 { // Retry: another process may take the chosen port before the broker binds it.
-		o := broker.Options{Host: listen, StoreDir: filepath.Join(c.Dir, clusterDir, "broker"), Logger: l.log}
+		o := broker.Options{Host: listen, StoreDir: rundir.StoreOfRun(c.Dir), Logger: l.log}
 		if o.Port, err = c.choosePort(listen); err != nil {
 			return nil, err
 		}
@@ -213,6 +213,9 @@ func (l *launcher) startBroker(listen, local, public string) (b *broker.Broker, 
 		} else if !errors.Is(err, broker.ErrPortInUse) || c.Port > 0 {
 			break
 		}
+	}
+	if errors.Is(err, broker.ErrPlaintext) {
+		err = fmt.Errorf("%w; leave out --token (and TRIBUTARY_TOKEN), so that the run makes keys, or add --plaintext if you trust the network", err)
 	}
 	return nil, err
 }

@@ -5,6 +5,7 @@ package launch
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,6 +25,7 @@ import (
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/loopback"
 	"tributary/internal/shell"
 )
 
@@ -43,7 +45,8 @@ type Cmd struct {
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
 	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3; an hour of training resets the count)." placeholder:"N"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again; then test a takeover." placeholder:"STEP" env:"-"`
-	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command. With a list of machines, this machine's entry." placeholder:"ADDRESS"`
+	Host         string   `help:"Listen on this address for other machines, with TLS, and print their command. With a list of machines, this machine's entry." placeholder:"ADDRESS"`
+	Plaintext    bool     `help:"Allow --host with --token, which has no TLS. The network can then read the token and all models."`
 	Port         int      `help:"Port of the broker; the server takes the next (default: as in the last run, or a free one). With a list of machines, the first of four (default: 24222)." placeholder:"PORT"`
 	Web          bool     `help:"Serve a live page of the run for a browser."`
 	Python       string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
@@ -314,11 +317,15 @@ func (l *launcher) servePage(ctx context.Context) (*webcmd.Page, error) {
 }
 
 // serveParent runs the cluster for Python's tributary.local(), which is the parent process and the worker, until
-// standard input ends. It prints the broker's address, followed by the path of the credentials file if there is one.
+// standard input ends. It prints the variables that lead to the broker, as JSON.
 func (l *launcher) serveParent(ctx context.Context) error {
 	ctx, cancel := cli.UntilEOF(ctx, true)
 	defer cancel()
-	fmt.Println(strings.TrimSpace(l.cluster.access.NATS + " " + l.cluster.access.Creds))
+	access := l.cluster.access
+	line, _ := json.Marshal(map[string]string{ // Strings always encode.
+		"TRIBUTARY_NATS": access.NATS, "TRIBUTARY_CREDS": access.Creds, loopback.Variable: access.Records,
+	})
+	fmt.Printf("%s\n", line)
 	select {
 	case x := <-l.parts.Failed:
 		return x.Err

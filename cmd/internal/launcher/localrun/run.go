@@ -17,6 +17,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm/broker"
+	"tributary/internal/loopback"
 )
 
 // Run is the folder of a run.
@@ -59,7 +61,8 @@ func (r *Run) WhileActive(ctx context.Context) (context.Context, context.CancelF
 	return ctx, cancel
 }
 
-// Access adds the address and the secrets of an active run to the connection flags. Secrets that the user gave stay.
+// Access adds the address and the secrets of an active run to the connection flags. Secrets that the user gave stay,
+// unless the run has a token of its own.
 func (r *Run) Access(flags *cli.Broker) error {
 	address, err := r.read(rundir.BrokersFile)
 	if err != nil {
@@ -70,9 +73,10 @@ func (r *Run) Access(flags *cli.Broker) error {
 	case flags.Creds != "":
 	case strings.HasPrefix(address, "tls://"):
 		flags.Creds = filepath.Join(r.Dir, "keys", "operator.creds")
-	case flags.Token == "":
-		token, _ := r.read("token") // Most runs have no token.
-		flags.Token = cli.Secret(token)
+	default:
+		if flags.Records = broker.Records(rundir.StoreOfRun(r.Dir)); loopback.Recorded(flags.Records) {
+			flags.Token = "" // It is that of another cluster.
+		}
 	}
 	return nil
 }

@@ -40,6 +40,12 @@ const (
 	BestSettingsFile = "best.json"    // BestSettingsFile takes its place if the search tunes a command.
 )
 
+// StoreOfUp returns the folder of the broker's store in a run of `tributary up`.
+func StoreOfUp(dir string) string { return filepath.Join(dir, "broker") }
+
+// StoreOfRun returns the folder of the broker's store in a run of `tributary run` without a list of machines.
+func StoreOfRun(dir string) string { return filepath.Join(dir, "cluster", "broker") }
+
 // Exists reports whether a file or folder exists at the given path.
 func Exists(file string) bool {
 	_, err := os.Stat(file)

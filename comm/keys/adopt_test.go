@@ -1,0 +1,42 @@
+package keys_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"tributary/comm/broker"
+)
+
+func TestStoreWithoutKeysOpensWithThem(t *testing.T) {
+	t.Parallel()
+	f, _ := create(t, "127.0.0.1")
+	k := brokerKeys(f)
+	for _, interrupted := range []bool{false, true} {
+		dir := t.TempDir()
+		b := start(t, broker.Options{StoreDir: dir, Token: "secret"})
+		nc := must(b.Connect())
+		written := must(must(must(jetstream.New(nc)).CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "b"})).PutString(t.Context(), "spent", "7"))
+		nc.Close()
+		noError(t, b.Close())
+		if interrupted { // A broker was killed after it had recorded the account.
+			noError(t, os.WriteFile(filepath.Join(dir, "account"), []byte(k.Account+"\n"), 0o600))
+		}
+		for range 2 {
+			b = start(t, broker.Options{StoreDir: dir, Keys: k})
+			nc = must(b.Connect())
+			e := must(must(must(jetstream.New(nc)).KeyValue(t.Context(), "b")).Get(t.Context(), "spent"))
+			if string(e.Value()) != "7" || e.Revision() != written {
+				t.Errorf("got %q at revision %d, want 7 at %d", e.Value(), e.Revision(), written)
+			}
+			nc.Close()
+			noError(t, b.Close())
+		}
+		if _, err := broker.Start(broker.Options{StoreDir: dir}); !errors.Is(err, broker.ErrOtherKeys) {
+			t.Errorf("without the keys: got %v, want a refusal", err)
+		}
+	}
+}
