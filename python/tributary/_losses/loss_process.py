@@ -126,10 +126,7 @@ def ask(
                 _end_child()
                 raise
         else:
-            raise Lost(
-                f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): "
-                "try a smaller batch"
-            )
+            raise Lost(f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): try a smaller batch")
     if "error" in reply:
         raise Invalid("; ".join(reply["error"].splitlines()))
     return reply, results
