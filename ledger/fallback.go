@@ -20,18 +20,32 @@ func (s *State) FallbackOfNewest() (CheckpointID, bool) {
 
 // isTemporary reports whether the next checkpoint replaces the retained checkpoint id, whatever [State.Keep] is.
 func (s *State) isTemporary(id CheckpointID) bool {
-	return id == s.Extra.Cut || s.Fallback.Displaced && id == s.Fallback.Cut
+	return id == s.Extra.Cut || s.Fallback.Displaced && id == s.Fallback.Cut || s.Copied.Displaced && id == s.Copied.Cut
 }
 
-// keepFallback retains id, which may be nil, for the checkpoint that has just been recorded. before has the checkpoints
-// that were retained until then.
-func (s *State) keepFallback(id *CheckpointID, before []CheckpointID) {
-	s.Fallback = Fallback{}
-	if id == nil {
-		return
+// Copied describes the latest checkpoint that has had two copies of each part. It outlasts later ones with one copy, so
+// that one lost disk leaves the job a checkpoint. Unlike a [Fallback], the job does not return to it while it waits for
+// a server.
+type Copied struct {
+	Cut       CheckpointID `json:"cut"`
+	Displaced bool         `json:"displaced,omitempty"` // See [Fallback.Displaced].
+}
+
+// keepEarlier retains the earlier checkpoints that d names, after its checkpoint has been recorded. before has those that
+// were retained until then.
+func (s *State) keepEarlier(d *Decision, before []CheckpointID) {
+	newest, kept := s.Newest(), slices.Clone(s.Cuts)
+	s.Fallback, s.Copied = Fallback{}, Copied{}
+	if id := d.Fallback; id != nil {
+		s.Fallback = Fallback{Cut: *id, For: newest, Displaced: !slices.Contains(s.Cuts, *id)}
+		kept = append(kept, *id)
 	}
-	newest := s.Newest()
-	s.Fallback = Fallback{Cut: *id, For: newest, Displaced: !slices.Contains(s.Cuts, *id)}
-	dropped := func(c CheckpointID) bool { return c != *id && !slices.Contains(s.Cuts, c) }
-	s.Cuts = append(slices.DeleteFunc(slices.Clone(before), dropped), newest)
+	if id := d.Copied; id != nil {
+		s.Copied = Copied{Cut: *id, Displaced: !slices.Contains(s.Cuts, *id)}
+		kept = append(kept, *id)
+	}
+	if len(kept) > len(s.Cuts) {
+		dropped := func(c CheckpointID) bool { return c == newest || !slices.Contains(kept, c) }
+		s.Cuts = append(slices.DeleteFunc(slices.Clone(before), dropped), newest)
+	}
 }

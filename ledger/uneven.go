@@ -79,7 +79,7 @@ func (s *State) recordCheckpoint(d *Decision) {
 	id := CheckpointID{d.Timeline, d.Step}
 	before := s.Cuts
 	s.Cuts = last(slices.DeleteFunc(slices.Clone(before), s.isTemporary), id, keep)
-	s.keepFallback(d.Fallback, before)
+	s.keepEarlier(d, before)
 	s.SavedAt = d.Time
 	s.Extra = ExtraCheckpoint{}
 	if d.Extra {

@@ -67,7 +67,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	// Servers that were cut off may have continued the old timelines, so every restore is a fork.
 	s.Forks = append(slices.Clip(f.led.Forks), ledger.Fork{Timeline: s.Timeline, From: s.Base})
 	s.Extra = f.led.Extra
-	s.Fallback = f.led.Fallback
+	s.Fallback, s.Copied = f.led.Fallback, f.led.Copied
 	if s.Newest() == f.led.Newest() {
 		s.SavedAt = f.led.SavedAt
 	}

@@ -34,6 +34,20 @@ func (p *placement) dueCheckpoint(saved []ledger.CheckpointID, isExtra func(ledg
 	return nil
 }
 
+// lastCopied returns the [ledger.Copied] checkpoint for the decision that records checkpoint id, or nil if there is none.
+// The second copy may be on a server that is away, or may have been made after its checkpoint was recorded.
+func (p *placement) lastCopied(id ledger.CheckpointID, now time.Duration) *ledger.CheckpointID {
+	if !p.cfg.Copies {
+		return nil
+	}
+	for _, c := range slices.Backward(append(slices.Clone(p.led.Cuts), id)) {
+		if c == p.led.Copied.Cut || p.hasCopies(c, roster.Copies, now) {
+			return &c
+		}
+	}
+	return nil
+}
+
 // endCopyWait stops counting the time in which no server makes a copy.
 func (p *placement) endCopyWait() { p.uncopied = 0 }
 

@@ -38,3 +38,26 @@ func TestChoiceOfFallback(t *testing.T) {
 		}
 	}
 }
+
+func TestLastCheckpointWithTwoCopiesIsRetained(t *testing.T) {
+	j := newTimedJob(t, func(c *Config) { c.CutEvery, c.Checkpoints = 20, 2 })
+	retains := func(want string) {
+		t.Helper()
+		var steps []uint64
+		for _, id := range j.c.led.Cuts {
+			steps = append(steps, id.Step)
+		}
+		if _, fallsBack := j.c.led.FallbackOfNewest(); fmt.Sprint(steps) != want || fallsBack {
+			t.Fatalf("of %s, the job retains %v, want %s; it would fall back: %v", j.recorded(), steps, want, fallsBack)
+		}
+	}
+	j.trainTo(55)
+	j.noCopies = true
+	j.trainTo(95)
+	retains("[40 60 80]")
+	j.trainTo(135)
+	retains("[40 100 120]")
+	j.noCopies = false
+	j.trainTo(155)
+	retains("[120 140]")
+}

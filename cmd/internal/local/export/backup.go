@@ -78,7 +78,7 @@ func Backup(ctx context.Context, c *admin.Checkpoint, record []byte, w io.Writer
 func portable(s ledger.State) *ledger.Record {
 	s.N, s.RestoredAt, s.Cuts, s.Left = 1, 0, []ledger.CheckpointID{s.Newest()}, nil
 	s.Extra = ledger.ExtraCheckpoint{}
-	s.Fallback = ledger.Fallback{}
+	s.Fallback, s.Copied = ledger.Fallback{}, ledger.Copied{}
 	s.Ranks, s.Since, s.Out, s.Counted, s.Closed = nil, nil, nil, nil, nil
 	s.Open, s.Round = false, nil // Otherwise a restore would charge the unfinished round to the privacy budget.
 	return &ledger.Record{State: s}
