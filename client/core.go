@@ -26,6 +26,8 @@ type core struct {
 	partial bool // the last message was a part of a version or a lookup that is still incomplete
 	outs    []Out
 	now     time.Duration
+
+	beaconAt time.Duration // when the coordinator last sent news
 }
 
 // beginCall starts a call from the driver: it sets the time, and drops the messages of the previous call.

@@ -439,6 +439,19 @@ func TestNoAlarmWithoutUnansweredProbe(t *testing.T) {
 	check("after the answers", false)
 }
 
+// Without the coordinator, the session cannot tell whether the server only waits for its second replica or the store.
+func TestServerIsBlamedOnlyWhileTheCoordinatorAnswers(t *testing.T) {
+	x := pushing(t, func(*plan.Worker) {})
+	x.s.led.Owners, x.s.led.Servers = []int{0}, []ledger.Server{{Node: "ps-1"}}
+	x.s.now = time.Minute
+	for beaconAt, want := range map[time.Duration]string{time.Minute: "check that machine", time.Second: "see tributary status"} {
+		x.s.beaconAt = beaconAt
+		if got := x.s.describeSilence(0, time.Minute); !strings.Contains(got, want) {
+			t.Errorf("with a heartbeat at %v: %q", beaconAt, got)
+		}
+	}
+}
+
 // A server may die at any point of a step, also when it has acknowledged the push and owes only the parameters.
 func TestSilentShardIsBlamedAfterItsAcknowledgement(t *testing.T) {
 	for _, broadcast := range []bool{false, true} {

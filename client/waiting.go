@@ -79,7 +79,11 @@ func (c *core) describeSilence(k int, silence time.Duration) string {
 			text += " at " + address
 		}
 	}
-	if silence > 3*time.Second {
+	switch {
+	case silence <= 3*time.Second:
+	case c.now-c.beaconAt > 3*time.Second: // Otherwise the coordinator would name a lost second replica or store.
+		text += ", nor from the coordinator, so another server or the brokers may have failed; see tributary status " + c.cfg.Job
+	default:
 		text += "; check that machine, and start the server again with its folder unless another takes over"
 	}
 	return text

@@ -114,6 +114,8 @@ func (c *Coordinator) handleBeat(m *wire.Message, now time.Duration) {
 	c.workers.markAlive(w, now)
 	if k := c.shards.firstAtDisk(); k >= 0 && !c.led.Halted { // The worker would otherwise report only the symptoms.
 		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, "waiting for "+c.shards.all[k].disk)
+	} else if c.hiddenCause != "" {
+		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, c.hiddenCause)
 	}
 }
 
