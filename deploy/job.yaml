@@ -1,5 +1,5 @@
 # One training script on four pods, as `tributary run --machines` runs it. The Job finishes although pods are evicted.
-# Build an image with your train.py and the package tributary, and put its name below.
+# Build an image with your train.py and the package tributary, and put its name into each `image` below.
 #
 #     tributary keys keys --address train-0.train:24222,train-1.train:24222,train-2.train:24222
 #     kubectl create secret generic train-keys --from-file=keys/broker --from-file=keys/operator.creds
@@ -18,11 +18,15 @@
 # replaced until the node is deleted (kubectl delete node NAME). The other pods keep training meanwhile, if two brokers
 # are among them.
 #
+# The pods run as user 10001. Most storage drivers do not apply fsGroup to a ReadWriteMany volume, so the Job train-volume
+# gives a new volume to that user, and the pods wait until they can write. Where a namespace forbids root, or the file
+# server refuses chown, have the volume's top folder made writable for user 10001, and delete that Job.
+#
 # What was tested: these commands ran on Kubernetes 1.34, with a NumPy script and two nodes in namespaces of one machine.
 # After two of the first three pods were evicted together, the Job finished with the model of an undisturbed run.
 # When one of the four pods could not be scheduled, the other three started, trained to the end and exited with 0.
-# NOT tested there: a pod that comes late, NFS, GPUs, PyTorch pods, the volumes for /dev/shm and the home folder, and the
-# spreading of the pods.
+# NOT tested there: a pod that comes late, NFS, GPUs, PyTorch pods, the volumes for /dev/shm and the home folder, the
+# spreading of the pods, and the Job train-volume with the wait for it.
 
 apiVersion: v1
 kind: Service
@@ -38,6 +42,25 @@ metadata: {name: train}
 spec:
   accessModes: [ReadWriteMany] # The file system must support locks and renames, so it cannot be a mounted bucket.
   resources: {requests: {storage: 10Gi}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: train-volume}
+spec:
+  ttlSecondsAfterFinished: 600
+  template:
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      securityContext: {runAsUser: 0, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: chown
+          image: train
+          imagePullPolicy: IfNotPresent
+          command: [chown, "10001:10001", /data]
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL], add: [CHOWN]}}
+          volumeMounts: [{name: data, mountPath: /data}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: train}}]
 ---
 apiVersion: batch/v1
 kind: Job
@@ -70,6 +93,13 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+      initContainers:
+        - name: await-volume
+          image: train
+          imagePullPolicy: IfNotPresent
+          command: [sh, -c, 'until test -w /data; do echo "user 10001 cannot write to the volume: see kubectl describe job train-volume"; sleep 5; done']
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          volumeMounts: [{name: data, mountPath: /data}]
       containers:
         - name: train
           image: train

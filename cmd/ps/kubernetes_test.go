@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestKubernetesManifest checks that the program accepts each command line in the manifests, and that nothing
-// runs as root. `make lint` validates them against the schemas of Kubernetes.
+// TestKubernetesManifest checks that the program accepts each command line in the manifests, and that only the
+// chown of a volume runs as root. `make lint` validates them against the schemas of Kubernetes.
 func TestKubernetesManifest(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/kubernetes.yaml")
 	if err != nil {
@@ -36,6 +36,7 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	type container struct {
 		Name     string
+		Command  []string
 		Args     []string
 		Mounts   []mount `yaml:"volumeMounts"`
 		Env      []struct{ Name, Value string }
@@ -68,6 +69,9 @@ func TestKubernetesManifest(t *testing.T) {
 		p := object.Spec.Template.Spec
 		for _, c := range p.Containers {
 			names = append(names, c.Name)
+			if slices.Equal(c.Command, []string{"chown", "10001:10001", "/data"}) && slices.Equal(c.Mounts, []mount{{"/data"}}) {
+				continue // fsGroup does not apply to a ReadWriteMany volume.
+			}
 			if escalates := c.Security.AllowPrivilegeEscalation; !p.Security.RunAsNonRoot || p.Security.RunAsUser == 0 || escalates == nil || *escalates {
 				t.Errorf("container %s may run as root", c.Name)
 			}
@@ -78,6 +82,9 @@ func TestKubernetesManifest(t *testing.T) {
 				}
 				if !slices.Contains(c.Args, fmt.Sprintf("--notice=%ds", p.Grace)) {
 					t.Errorf("the launcher does not know that it has %d s after SIGTERM", p.Grace)
+				}
+				if p.Security.RunAsUser != 10001 {
+					t.Error("the volume belongs to another user")
 				}
 				env := map[string]string{}
 				for _, variable := range c.Env {
@@ -106,7 +113,7 @@ func TestKubernetesManifest(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"broker", "server", "worker", "train"}; !slices.Equal(names, want) {
+	if want := []string{"broker", "server", "worker", "chown", "train"}; !slices.Equal(names, want) {
 		t.Errorf("the containers are %q, want %q", names, want)
 	}
 }
