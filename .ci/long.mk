@@ -77,7 +77,7 @@ long-simulations: ## the simulations, with planted faults
 
 # .ci/run has run the whole of a module that does not mention the long tier.
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
-LAUNCHER_MODULES = test_machines% test_launchers test_run test_shared_worker test_hangs test_drill test_last_leader
+LAUNCHER_MODULES = test_machines% test_launchers test_run test_run_lost_store test_shared_worker test_hangs test_drill test_last_leader
 RESEARCH_MODULES = test_loss% $(EXAMPLE_MODULES)
 LOOP_MODULES = test_conformance test_differential test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long

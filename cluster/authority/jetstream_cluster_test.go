@@ -2,9 +2,11 @@ package authority_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +15,8 @@ import (
 	"tributary/cluster/authority/authoritytest"
 	"tributary/comm/broker"
 	"tributary/internal/ports"
+	"tributary/internal/runstore"
+	"tributary/internal/tier"
 )
 
 // trio is a cluster of three brokers, whose names are their indexes.
@@ -121,5 +125,62 @@ func TestListOfBusyKeys(t *testing.T) {
 	})
 	if entries, err := reader.List(t.Context(), "node."); err != nil || len(entries) != len(leases) {
 		t.Errorf("%d entries, %v", len(entries), err)
+	}
+}
+
+// The launchers and their models count brokers by [runstore.Elects]. Each letter of a case is a broker that has kept its
+// replica, has lost it, or stays away.
+func TestElectionsFollowTheLaunchersRule(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, brokers := range []string{"kk-", "kl-", "kll", "kkk--", "kkl--", "kkll-", "kklll"} {
+		t.Run(brokers, func(t *testing.T) {
+			t.Parallel()
+			size := len(brokers)
+			free, addresses := ports.Free(t, 2*size)
+			all := make([]*testBroker, size)
+			for i := range all {
+				all[i] = &testBroker{t: t, o: broker.Options{Name: strconv.Itoa(i), Port: free[size+i], StoreDir: t.TempDir(),
+					Cluster: broker.Cluster{Name: runstore.ClusterName(1, size), Size: size, Port: free[i], Routes: addresses[:size], FixedNames: true}}}
+				all[i].start()
+				t.Cleanup(all[i].stop)
+			}
+			var a *authority.JetStream
+			nc := all[0].connect(t)
+			poll(t, "the store exists", func() bool {
+				a, _ = authority.OpenJetStream(t.Context(), nc, authority.JetStreamOptions{})
+				return a != nil
+			})
+			defer a.Close()
+			cas(t, a, authority.Op{Key: "before"})
+			for _, b := range all {
+				poll(t, "a broker has its replica", func() bool { return b.b.Ready() == nil })
+			}
+			for _, b := range all {
+				b.stop()
+			}
+			for i, b := range all {
+				if brokers[i] == 'l' {
+					b.wipe()
+				}
+				if brokers[i] != '-' {
+					b.start()
+				}
+			}
+			want := runstore.Elects(size, size-strings.Count(brokers, "-"), strings.Count(brokers, "k"))
+			patience := 30 * time.Second // Several elections fit into it.
+			if want {
+				patience = 3 * time.Minute
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			_, err := a.Get(ctx, "before")
+			for errors.Is(err, authority.ErrUnavailable) && ctx.Err() == nil {
+				_, err = a.Get(ctx, "before")
+			}
+			if (err == nil) != want {
+				t.Errorf("the rule says %v, and a read returns %v", want, err)
+			}
+		})
 	}
 }

@@ -2,11 +2,12 @@
 
 import json
 import os
+import random
 import shutil
 import subprocess
 import unittest
 
-from cluster import long
+from cluster import SOAK, long
 from listed import Launcher, Machines
 
 TORCH_SCRIPT = """
@@ -24,7 +25,7 @@ for x, y in opt.loader(data, batch_size=4):
 """
 
 
-class Part(Machines):
+class WithPart(Machines):
     def create_keys(self) -> None:
         """Gives all machines the keys, so that none needs the first."""
         brokers = ",".join(f"{host}:24222" for host in self.hosts[:3])
@@ -35,6 +36,8 @@ class Part(Machines):
     def launch_part(self, least: int, entries: tuple[int, ...], *flags: str) -> list[Launcher]:
         return [self.launch(i, "--until-finished", "--min-machines", str(least), "--wait", "10s", *flags) for i in entries]
 
+
+class Part(WithPart):
     def test_two_of_three_start_and_the_third_joins(self) -> None:
         self.prepare(3, steps=20)
         self.create_keys()
@@ -113,3 +116,94 @@ class Part(Machines):
 
 if __name__ == "__main__":
     unittest.main()
+
+
+class Stalled(Machines):
+    """Commands on the machines that are left when the brokers' majority has lost power."""
+
+    def fails(self, i: int, *args: str) -> str:
+        done = subprocess.run([*self.program, *args], cwd=self.home(i), env=self.env, text=True, capture_output=True)
+        self.assertEqual(done.returncode, 1, done.stdout)
+        return done.stderr
+
+    def stall(self, lost: list[Launcher], on: int) -> None:
+        for launcher in lost:
+            launcher.lose_power()
+        self.wait_for("the status", lambda: "stalled" in self.command(on, "status", "fit"), every=1)
+
+    def stop(self, on: int, launchers: list[Launcher]) -> None:
+        self.assertIn("add --force", self.fails(on, "stop", "fit"))
+        self.assertIn("have ended", self.command(on, "stop", "fit", "--force"))
+        self.ends(launchers, 0)
+
+    @long
+    def test_frozen_machines_in_a_shared_folder(self) -> None:
+        self.prepare(3, shared=True)
+        a, b, c = self.launch_all("--until-finished")
+        self.reach(13)
+        self.stall([a, b], on=2)
+        self.assertIn("at step 10 saved", self.command(2, "model", "fit"))
+        self.stop(2, [c])
+
+    @long
+    def test_the_latest_checkpoint_or_an_older_one_by_name(self) -> None:
+        self.prepare(4)
+        a, b, c, d = self.launch_all("--until-finished")
+        self.reach(13)
+        self.wait_for_local_backups()
+        self.reach(23, checkpoint=20)
+        self.wait_for_holders(20, 3)
+        digest = self.digest(self.home(3))
+        self.stall([a, b], on=3)
+        for i in 2, 3:  # Each gets the parts that it lacks from the other.
+            self.wait_for("the status", lambda: "stalled" in self.command(i, "status", "fit"))
+            self.assertEqual(self.digest(self.home(i)), digest)
+            self.assertIn("at step 20 saved", self.command(i, "backup", "fit"))
+        for path in self.dir.glob("*/runs/fit/cluster/ps-*/fit/gen-*-20.shard-0.db"):
+            path.unlink()
+        for command in "model", "backup":
+            self.assertRegex(self.fails(3, command, "fit"), "at step 20 cannot be read .* add --step 10")
+            self.assertIn("at step 10 saved", self.command(3, command, "fit", "--step", "10"))
+        self.stop(3, [c, d])
+
+
+class DrawnPart(WithPart):
+    """Drawn power cuts and replacements, after which only the machines of --min-machines are present."""
+
+    def play(self, seed: int) -> None:
+        draw = random.Random(seed)
+        count, least = draw.choice([(3, 2), (4, 3), (4, 3), (5, 3), (5, 4)])
+        brokers = range(3 if count < 5 else 5)
+        self.prepare(count, steps=45, gate=draw.choice([3, 13]))
+        self.create_keys()
+        present = set(draw.sample(range(count), least))
+        self.launch_part(least, tuple(present))
+        for gate in int((self.dir / "gate").read_text()), 33:
+            self.reach(gate, checkpoint=gate // 10 * 10, on=min(present))
+            if gate > 10:
+                self.wait_for("local backups", lambda: all((self.folder(i) / "whole/fit.tar").exists() for i in present))
+            lost = draw.sample(sorted(present & set(brokers)), draw.choice([1, 1, 2]) if least > 2 else 1)
+            for i in lost:
+                self.latest[i].lose_power()
+                present.remove(i)
+            if draw.random() < 0.7:  # Otherwise the brokers' leader may still stand when the new machines come.
+                self.wait_for("the loss", lambda: self.misses(min(present), lost), every=1)
+            for i in lost:
+                self.latest[i].kill()
+                shutil.rmtree(self.folder(i))
+                self.copy_keys(i, min(present))
+            for i in draw.sample(sorted(set(range(count)) - present), len(lost)):
+                if draw.random() < 0.3:
+                    self.replace(i)
+                present.add(i)
+                self.launch_part(least, (i,))
+            self.forget_steps()
+        self.completes([self.latest[i] for i in present], ranks=count)
+
+    def misses(self, i: int, lost: list[int]) -> bool:
+        report = json.loads((self.folder(i) / f"machine-{i + 1}/absence.json").read_text())
+        return all(self.hosts[place] in report.get("machines", ()) for place in lost)
+
+
+for number in range(10 if SOAK else 2):
+    setattr(DrawnPart, f"test_seed_{number}", long(lambda self, seed=number: self.play(seed)))

@@ -11,7 +11,6 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
-	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 )
@@ -21,6 +20,7 @@ type BackupCmd struct {
 	Job string `arg:"" help:"Name of the job, which may be running, or the folder of its run."`
 	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
 	rundir.OutputFlags
+	stepFlag
 	follow.ClusterFlags `set:"timeout=30s"`
 }
 
@@ -29,10 +29,11 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return errBackupOfStudy(c.Job)
 	}
-	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
+	saved, err := c.openSaved(ctx, &c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
 	}
+	defer saved.close()
 	c.Out = cmp.Or(c.Out, c.Job+".tar")
 	if err := rundir.ResolveOutput(&c.Out); err != nil {
 		return err
@@ -40,7 +41,7 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	if err := c.CheckOutputs("-o", nil, rundir.Output{Path: c.Out, Kind: rundir.KindBackup}); err != nil {
 		return err
 	}
-	if saved != nil {
+	if saved.SavedJob != nil {
 		return c.writeSaved(ctx, saved)
 	}
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
@@ -64,8 +65,8 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	})
 }
 
-// writeSaved writes the backup of a job whose run has ended.
-func (c *BackupCmd) writeSaved(ctx context.Context, saved *localrun.SavedJob) error {
+// writeSaved writes the backup of a job whose run has ended or is stalled.
+func (c *BackupCmd) writeSaved(ctx context.Context, saved savedSource) error {
 	record, err := saved.Record.Encode()
 	if err != nil {
 		return err
@@ -75,6 +76,9 @@ func (c *BackupCmd) writeSaved(ctx context.Context, saved *localrun.SavedJob) er
 		return err
 	}
 	defer files.Close()
+	if saved.mayGoOn { // The folder shows it as a killed run, but a private job may still spend budget.
+		files.State.Stopped = false
+	}
 	return c.write(ctx, files, record)
 }
 

@@ -41,6 +41,7 @@ type ModelCmd struct {
 	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
 	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
 	rundir.OutputFlags
+	stepFlag
 	follow.ClusterFlags `set:"timeout=30s"`
 
 	uneven bool // the ranks of the exported checkpoint are at different steps
@@ -51,10 +52,11 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return c.takeStudy(c.Job)
 	}
-	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
+	saved, err := c.openSaved(ctx, &c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
 	}
+	defer saved.close()
 	if c.Out == "" && c.Since != nil { // A file of changed rows must not overwrite the full export.
 		c.Out = fmt.Sprintf("%s-since-%d.safetensors", c.Job, *c.Since)
 	}
@@ -62,8 +64,8 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if err := rundir.ResolveOutput(&c.Out); err != nil {
 		return err
 	}
-	if saved != nil {
-		return c.takeSaved(ctx, saved)
+	if saved.SavedJob != nil {
+		return c.takeSaved(ctx, saved.SavedJob)
 	}
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
@@ -105,7 +107,7 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 	return c.report(o, rec, task)
 }
 
-// takeSaved is [ModelCmd.take] for a job whose run has ended.
+// takeSaved is [ModelCmd.take] for a job whose run has ended or is stalled.
 func (c *ModelCmd) takeSaved(ctx context.Context, saved *localrun.SavedJob) error {
 	if err := c.check(saved.Record); err != nil {
 		return err

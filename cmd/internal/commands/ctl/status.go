@@ -38,14 +38,15 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	if c.namesStudy() {
 		return c.printStudy(cli.Out)
 	}
-	if s, is := c.onReplacement(); is {
+	if run, job := onReplacement(&c.ClusterFlags, c.Job); run != nil {
+		s, _ := run.Absence().Status(job)
 		return c.printStanding(cli.Out, s)
 	}
 	at, err := locate(&c.ClusterFlags, query{job: &c.Job})
 	if err != nil {
 		return err
 	}
-	absence := c.absenceAt(at)
+	absence := at.absence(&c.ClusterFlags)
 	reported, stands := absence.Status(c.Job)
 	if stands && reported.WaitingFor.Kind == watch.ForBroker {
 		return c.printStanding(cli.Out, reported)
@@ -57,13 +58,15 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		}
 		return c.printSaved(s, at.ended)
 	}
-	return c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+	loaded := false
+	err = c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil && stands {
-			return c.printStanding(cli.Out, reported)
+			return err
 		} else if err != nil {
 			return c.printUnstored(ctx, link, err)
 		}
+		loaded = true
 		usage := make(chan []checkpoint.Usage, 1) // A silent server or store delays all requests, so they run together.
 		go func() { usage <- askUsage(ctx, admin.NATSRequester(link.NATS()), a, c.Job) }()
 		versions := make(chan error, 1)
@@ -86,6 +89,12 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		}
 		return errors.Join(err, c.print(cli.Out, &s, rec, left))
 	})
+	if err != nil && !loaded { // The launchers may have noticed the absent machines only since.
+		if reported, stands := at.absence(&c.ClusterFlags).Status(c.Job); stands {
+			return c.printStanding(cli.Out, reported)
+		}
+	}
+	return err
 }
 
 // StatusJSON is the output of `tributary status --json`.

@@ -1,34 +1,43 @@
 package ctl
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"path/filepath"
 	"text/tabwriter"
 
+	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/watch"
 )
 
-// absenceAt returns what a launcher on this machine knows about the absent machines of the job's run.
-func (c *StatusCmd) absenceAt(at location) localrun.Absence {
-	switch {
-	case at.active != nil:
-		return at.active.Absence()
-	case at.ended != nil: // A launcher may wait to resume it.
-		return at.ended.Absence()
-	case c.Creds != "": // The commands that launchers print name the keys in the run's folder.
-		return (&localrun.Run{Dir: filepath.Dir(filepath.Dir(c.Creds))}).Absence()
+// folder returns the folder of the job's run, or nil if none is known.
+func (at location) folder(flags *follow.ClusterFlags) *localrun.Run {
+	run := cmp.Or(at.active, at.ended)
+	if run == nil && flags.Creds != "" { // The commands that launchers print name the keys in the run's folder.
+		return &localrun.Run{Dir: filepath.Dir(filepath.Dir(flags.Creds))}
+	}
+	return run
+}
+
+// absence returns what a launcher on this machine knows about the absent machines of the job's run. One may wait to
+// resume a run that has ended.
+func (at location) absence(flags *follow.ClusterFlags) localrun.Absence {
+	if run := at.folder(flags); run != nil {
+		return run.Absence()
 	}
 	return localrun.Absence{}
 }
 
-// onReplacement returns the status from a launcher that waits to join the job's run, and reports whether there is one.
-// [locate] finds no run in that launcher's folder. As there, a cluster comes before the runs, unless the argument is a path.
-func (c *StatusCmd) onReplacement() (_ watch.Status, is bool) {
-	s, is := localrun.OnReplacement(c.Job)
-	return s, is && (localrun.IsPath(c.Job) || !c.NamesCluster() && !hasDefaultBroker(&c.ClusterFlags))
+// onReplacement returns the folder of a launcher that waits to join the run of a command's argument, or nil, and the job.
+// [locate] finds no run in that folder. As there, a cluster comes before the runs, unless the argument is a path.
+func onReplacement(flags *follow.ClusterFlags, arg string) (_ *localrun.Run, job string) {
+	if run, job := localrun.OnReplacement(arg); run != nil && (localrun.IsPath(arg) || !flags.NamesCluster() && !hasDefaultBroker(flags)) {
+		return run, job
+	}
+	return nil, ""
 }
 
 // printStanding prints the status of a stalled job, which the store cannot describe.

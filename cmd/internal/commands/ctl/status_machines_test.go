@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
@@ -23,7 +24,7 @@ func TestStatusOfAJobThatStands(t *testing.T) {
 	}
 	var c StatusCmd
 	c.Creds = filepath.Join(folder.Dir, "keys", "operator.creds")
-	s, _ := c.absenceAt(location{}).Status("fit")
+	s, _ := (location{}).absence(&c.ClusterFlags).Status("fit")
 	var out strings.Builder
 	for _, c.JSON = range []bool{false, true} {
 		err = errors.Join(err, c.printStanding(&out, s))
@@ -33,8 +34,30 @@ func TestStatusOfAJobThatStands(t *testing.T) {
 			t.Errorf("no %q in:\n%s%v", want, &out, err)
 		}
 	}
-	if err := locks.Release(); err != nil || c.absenceAt(location{}).Machines != nil {
+	if err := locks.Release(); err != nil || (location{}).absence(&c.ClusterFlags).Machines != nil {
 		t.Errorf("the file of a dead launcher counts: %v", err)
+	}
+}
+
+// In a shared folder, a frozen launcher keeps its lock, and its last report misses no machine.
+func TestReportOfAFrozenLauncherIsIgnored(t *testing.T) {
+	run := &localrun.Run{Dir: t.TempDir()}
+	var paths []string
+	for place, absent := range [][]string{nil, {"a", "c"}} {
+		folder := machines.Folder{Dir: run.Dir, Place: place}
+		locks := folder.Locks()
+		must(t, locks.Take())
+		defer locks.Release()
+		text, err := json.Marshal(localrun.Absence{Machines: absent})
+		paths = append(paths, filepath.Join(folder.Launcher(), localrun.AbsenceFile))
+		must(t, errors.Join(err, os.WriteFile(paths[place], text, 0o600)))
+	}
+	for age, want := range map[time.Duration]int{time.Second: 0, machines.Silence - time.Second: 2} {
+		now := time.Now().Add(-time.Hour) // by the file server's clock
+		must(t, errors.Join(os.Chtimes(paths[0], now, now.Add(-age)), os.Chtimes(paths[1], now, now)))
+		if got := run.Absence().Machines; len(got) != want {
+			t.Errorf("beside a report that is %v old, the absent machines are %v", age, got)
+		}
 	}
 }
 
@@ -58,7 +81,8 @@ func TestStatusOnAWaitingReplacement(t *testing.T) {
 		var c StatusCmd
 		parseInto(t, &c, line)
 		var got, want strings.Builder
-		if s, is := c.onReplacement(); is {
+		if run, job := onReplacement(&c.ClusterFlags, c.Job); run != nil {
+			s, _ := run.Absence().Status(job)
 			must(t, c.printStanding(&got, s))
 		}
 		if job != "" {

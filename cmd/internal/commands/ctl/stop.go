@@ -24,18 +24,28 @@ func (c *StopCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return stopStudy(c.Job)
 	}
+	if run, job := onReplacement(&c.ClusterFlags, c.Job); run != nil {
+		c.Job = job
+		return c.endLaunchers(ctx, run)
+	}
 	q := query{job: &c.Job}
 	if c.WaitIsExplicit() && !localrun.IsPath(c.Job) {
 		q.instead = startAgain
 	}
 	at, err := locate(&c.ClusterFlags, q)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	reported, stands := at.absence(&c.ClusterFlags).Status(c.Job)
+	lacksStore := stands && reported.WaitingFor.Kind == watch.ForBroker
+	switch {
+	case at.ended != nil, stands && c.Force, lacksStore && reported.State == watch.Stopped:
+		return c.endLaunchers(ctx, at.folder(&c.ClusterFlags))
+	case lacksStore:
+		return fmt.Errorf("job %q cannot take a checkpoint, because it needs %s; to end its launchers and discard the steps since step %d, add --force",
+			c.Job, reported.WaitingFor.Text, reported.Checkpoint)
 	case at.active != nil:
 		return c.stopRun(ctx, at.active)
-	case at.ended != nil:
-		return c.reportEnded(ctx, at.ended)
 	}
 	s, err := c.stop(ctx)
 	if err == nil {
@@ -50,13 +60,35 @@ func (c *StopCmd) stopRun(ctx context.Context, run *localrun.Run) error {
 	active, cancel := run.WhileActive(ctx)
 	defer cancel()
 	s, err := c.stop(active)
-	switch {
-	case err == nil:
-		c.printForRun(&s)
-	case !run.Active():
+	if err != nil && run.Active() {
+		return err
+	}
+	if err := run.RequestEnd(localrun.EndIfWaiting); err != nil { // Signals may have stopped the job just before.
+		return err
+	}
+	if err != nil {
 		return c.reportEnded(ctx, run)
 	}
-	return err
+	c.printForRun(&s)
+	return nil
+}
+
+// endLaunchers ends the launchers of a list that wait for absent machines, if there are any, and reports on the job.
+func (c *StopCmd) endLaunchers(ctx context.Context, run *localrun.Run) error {
+	if !run.HasLaunchers() {
+		return c.reportEnded(ctx, run)
+	}
+	limited, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	if err := run.EndLaunchers(limited); err != nil {
+		return fmt.Errorf("the launcher in %s has not ended: %w; end it and the other launchers with Ctrl-C or SIGTERM", run.Dir, err)
+	}
+	line := fmt.Sprintf("the launchers of job %q have ended", c.Job)
+	if h, err := run.History(c.Job); err == nil { // A replacement may have no record of the job.
+		line += fmt.Sprintf(", and its checkpoint is at step %d of %d", h.Step(), h.Record.Spec.StepCount())
+	}
+	fmt.Fprintln(cli.Out, line+"; the command that started the run resumes it")
+	return nil
 }
 
 // reportEnded prints where the job of a run that has ended stands.

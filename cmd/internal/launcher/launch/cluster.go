@@ -20,7 +20,9 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/serve"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
 	"tributary/internal/private"
@@ -85,7 +87,8 @@ func (c *Cmd) checkFolder() error {
 		return fmt.Errorf("%s holds a run of tributary up: choose another --dir", dir)
 	}
 	// An error from ReadDir is ignored, because it shows again when the run writes to the folder.
-	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) && !machines.HasUsed(dir) {
+	lostStore := rundir.Exists(filepath.Join(state, runServer)) && rundir.Exists(filepath.Join(dir, rundir.LockFile))
+	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) && !lostStore && !machines.HasUsed(dir) {
 		return fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
 	}
 	if rundir.Exists(state) {
@@ -154,6 +157,10 @@ func (l *launcher) startCluster(ctx context.Context) error {
 		return err
 	}
 	if err := l.backup.Install(ctx, r.auth, c.serverFolder()); err != nil {
+		return err
+	}
+	store := recovery.SoleStore{Store: r.auth, Folder: &localrun.Run{Dir: c.Dir}, Server: c.serverFolder(), Say: l.out.say}
+	if err := store.Restore(ctx); err != nil {
 		return err
 	}
 	at := serverAddress{listen: listen, public: public}

@@ -35,6 +35,7 @@ type listed struct {
 	backups   *recovery.LocalBackups
 	monitor   *recovery.Monitor
 	departure *recovery.Departure
+	noting    sync.Mutex // is held while the note is written, so that an earlier one cannot replace a later one
 }
 
 // membership is what a launcher keeps when it returns to the handshake.
@@ -92,6 +93,9 @@ func (l *launcher) runMember(ctx context.Context, command []string, gaveWayTo ma
 		case errors.Is(err, machines.ErrTooLate), errors.Is(err, machines.ErrOthersEnded):
 			l.out.say("%v", err)
 			m.sayUnfinished()
+			return nil
+		case errors.Is(err, machines.ErrDismissed):
+			l.out.say("%v; the same command on all machines resumes the job", machines.ErrDismissed)
 			return nil
 		case !errors.Is(err, errReturn):
 			return err

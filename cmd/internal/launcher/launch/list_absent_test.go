@@ -89,9 +89,10 @@ func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
 		w.check(os.WriteFile(filepath.Join(lost[0].dir, export.LocalBackupDir), nil, 0o600)) // It cannot fetch the job's files.
 		w.start(lost[0])
 		var s watch.Status
-		w.await("a status on the replacement", func() (is bool) {
-			s, is = localrun.OnReplacement(lost[0].dir)
-			return is && slices.Equal(s.AbsentMachines, []string{"b", "c"})
+		w.await("a status on the replacement", func() bool {
+			run, job := localrun.OnReplacement(lost[0].dir)
+			s, _ = absenceOn(lost[0]).Status(job)
+			return run != nil && slices.Equal(s.AbsentMachines, []string{"b", "c"})
 		})
 		w.await("the same report on an old machine", func() bool { return absenceOn(old).Jobs[jobName].Wait.Text == s.WaitingFor.Text })
 		if s.Job != jobName || !slices.Equal(s.NeededMachines, []string{"b", "c"}) || !strings.Contains(s.WaitingFor.Hint, "status on d and e") {
@@ -103,8 +104,23 @@ func TestWaitingReplacementNamesTheNeededMachines(t *testing.T) {
 		w.check(os.Remove(filepath.Join(lost[0].dir, export.LocalBackupDir)))
 		w.await("the step on the replacement", func() bool { s, _ := absenceOn(lost[0]).Status(jobName); return s.Step > 0 })
 		w.recoverUnderScheduler()
-		w.await("the end of that report", func() bool { _, is := localrun.OnReplacement(lost[0].dir); return !is })
+		w.await("the end of that report", func() bool { run, _ := localrun.OnReplacement(lost[0].dir); return run == nil })
 	})
+}
+
+func TestLostMajority(t *testing.T) {
+	for seed, e := range []event{{"an empty broker comes", (*world).replaceWithEmptyBroker}, {"stop", (*world).stopWhileWaiting}} {
+		t.Run(e.name, func(t *testing.T) {
+			inWorld(t, seed, func(w *world) {
+				w.flags.UntilFinished, w.flags.MinMachines = true, 3
+				for range 4 {
+					w.addMachine(1)
+				}
+				w.settle()
+				e.happen(w)
+			})
+		})
+	}
 }
 
 func TestNewRunReportsNoAbsentMachines(t *testing.T) {

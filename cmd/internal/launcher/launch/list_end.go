@@ -9,9 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/wake"
 	"tributary/watch"
 )
 
@@ -174,6 +177,8 @@ func (m *listed) note() machines.Note {
 
 // remember writes the note for this machine's next start.
 func (m *listed) remember() {
+	m.noting.Lock()
+	defer m.noting.Unlock()
 	m.announcer.update(m.peers)
 	if err := m.folder.Write(m.note()); err != nil {
 		m.log.Warn("the machine's note is not updated", "err", err) // Only later messages depend on the change.
@@ -183,5 +188,17 @@ func (m *listed) remember() {
 func (m *listed) sayLeaders() {
 	if led := m.announcer.leaders(); len(led) > 0 {
 		m.out.say("the leader, which writes the script's files, ran on %s", strings.Join(led, " and on "))
+	}
+}
+
+// followEndRequests passes on the requests of `tributary stop` until ctx ends.
+func (m *membership) followEndRequests(ctx context.Context) {
+	localrun.TakeEndRequest(m.folder.Launcher()) // It was meant for an earlier launcher.
+	for admin.Sleep(ctx, wake.Align(time.Second)) {
+		own := m.peers.State()
+		waits := own.Interrupted || own.In(machines.Meeting)
+		if q := localrun.TakeEndRequest(m.folder.Launcher()); q == localrun.EndNow || q == localrun.EndIfWaiting && waits {
+			m.peers.Tell(machines.Dismissed())
+		}
 	}
 }

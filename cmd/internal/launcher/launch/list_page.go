@@ -45,6 +45,7 @@ func (m *listed) startReports() (stop func(), err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { m.page.absences.Run(ctx) })
+	running.Go(func() { m.followEndRequests(ctx) })
 	return sync.OnceFunc(func() {
 		cancel()
 		running.Wait()

@@ -73,16 +73,39 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	if err := m.connectToStore(ctx); err != nil {
 		return err
 	}
+	caughtUp := make(chan struct{})
+	m.parts.Run("catching up", false, func(ctx context.Context) error {
+		if m.awaitReplica(ctx) {
+			close(caughtUp)
+		}
+		return nil
+	})
 	if err := m.startOwnServer(ctx); err != nil {
 		return err
 	}
-	line := machines.WaitingLine{Say: m.out.say}
-	for r.broker != nil && r.broker.Ready() != nil { // Only then may another broker leave.
-		if line.Show("this machine's broker to catch up with the others"); !admin.Sleep(ctx, 2*retryEvery) {
+	for line := (machines.WaitingLine{Say: m.out.say}); ; line.Show("this machine's broker to catch up with the others") {
+		select {
+		case <-caughtUp: // Only then may another broker leave.
+			return nil
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(time.Second):
 		}
 	}
-	return nil
+}
+
+// awaitReplica reports whether the machine's broker, if it has one, gets a current replica of the store before ctx ends.
+func (m *listed) awaitReplica(ctx context.Context) bool {
+	for b := m.cluster.broker; b != nil && b.Ready() != nil; {
+		if !admin.Sleep(ctx, 2*retryEvery) {
+			return false
+		}
+	}
+	if m.peers.State().EmptyBroker {
+		m.peers.Tell(machines.BrokerCaughtUp())
+		m.remember()
+	}
+	return true
 }
 
 // slowStart is how long a part of a machine may take to start before the launcher says that it waits for that part.

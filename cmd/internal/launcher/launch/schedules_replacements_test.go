@@ -88,6 +88,25 @@ func (w *world) restoreWithPart() {
 	w.have(stillRuns, present...)
 }
 
+// replaceWithEmptyBroker cuts the power of the brokers' majority, and brings all but one of those machines back under
+// their addresses, with empty disks. The brokers that run then are a majority, but cannot elect a leader.
+func (w *world) replaceWithEmptyBroker() {
+	w.awaitBackups()
+	lost := w.majority()
+	present := without(w.machines, lost[0])
+	if len(present) < w.flags.MinMachines {
+		return
+	}
+	w.allowRestore(without(w.machines, lost...)...)
+	w.cut(lost...)
+	for _, m := range lost[1:] {
+		w.replaceDisk(m)
+	}
+	w.startOneByOne(lost[1:]...)
+	w.train(present...)
+	w.have(stillRuns, present...)
+}
+
 // beginSecondRun lets empty machines start while the last one of the run is down. It must not cost the first run a step of
 // that machine's backup, nor the second run its folders.
 func (w *world) beginSecondRun() {

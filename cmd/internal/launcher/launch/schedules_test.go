@@ -79,8 +79,12 @@ func (w *world) furtherDisturbances() []event {
 	if w.flags.UntilFinished && len(w.machines) > 2 {
 		further = append(further, event{"the last old machines get a notice", (*world).preemptReplacements})
 	}
+	if w.flags.UntilFinished {
+		further = append(further, event{"a command ends the waiting launchers", (*world).stopWhileWaiting})
+	}
 	if w.flags.UntilFinished && w.flags.MinMachines > 0 {
-		further = append(further, event{"a part restores the job", (*world).restoreWithPart}, event{"a second run begins", (*world).beginSecondRun})
+		further = append(further, event{"a part restores the job", (*world).restoreWithPart}, event{"a second run begins", (*world).beginSecondRun},
+			event{"a replacement has an empty broker", (*world).replaceWithEmptyBroker})
 	}
 	return slices.Concat(disturbances, slices.Repeat(further, 4))
 }
@@ -294,6 +298,24 @@ func (w *world) stopByCommand() {
 	_, err := stopJob(w.Context(), w.operator(), w.history().Record)
 	w.check(err)
 	w.have(succeeded, w.machines...)
+	w.mayEnd.Store(false)
+}
+
+// stopWhileWaiting gives the job up on one of the machines that have lost the brokers' majority.
+func (w *world) stopWhileWaiting() {
+	lost := w.majority()
+	others := without(w.machines, lost...)
+	if w.maybe() {
+		w.notice(time.Millisecond, lost...)
+	} else {
+		w.allowRollback()
+		w.cut(lost...)
+	}
+	m := pick(w, others)
+	w.stands(m)
+	w.mayEnd.Store(true)
+	w.check((&localrun.Run{Dir: m.dir}).EndLaunchers(w.Context()))
+	w.have(succeeded, others...)
 	w.mayEnd.Store(false)
 }
 

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,44 +20,78 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
+	"tributary/internal/runstore"
 	"tributary/internal/wake"
 	"tributary/job"
 	"tributary/watch"
 )
 
-// memoryCluster stands for the brokers of one store. Messages need one of them, and the store needs a majority.
+// memoryCluster stands for the brokers of one store. Messages need one of them, and the store needs a leader.
 type memoryCluster struct {
-	size    int32
+	size    int
 	up      atomic.Int32
-	exists  atomic.Bool // All brokers have been up together, which NATS needs to create the store.
 	store   authority.Authority
 	network *comm.Memory
 	nodes   sync.Map // a *cluster.Node for the name of each live server
 
 	subscribers sync.Map // has a *subscriber as each key
+
+	mu      sync.Mutex // guards the following fields, and those of the brokers
+	brokers []*memoryBroker
+	exists  bool // All brokers have been up together, which NATS needs to create the store.
 }
 
-func (c *memoryCluster) hasMajority() bool { return 2*c.up.Load() > c.size }
+// hasMajority reports whether the store has a leader, by the rule of real brokers. The leader fills the empty ones.
+func (c *memoryCluster) hasMajority() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	filled := 0
+	for _, b := range c.brokers {
+		if b.filled {
+			filled++
+		}
+	}
+	if !runstore.Elects(c.size, len(c.brokers), filled) {
+		return false
+	}
+	for _, b := range c.brokers {
+		if !b.filled && (!c.exists || !b.lags.Load()) {
+			b.fill()
+		}
+	}
+	c.exists = true
+	return true
+}
 
 // memoryBroker implements [ownBroker].
 type memoryBroker struct {
-	close func() error
-	lags  *atomic.Bool
+	cluster *memoryCluster
+	close   func() error
+	lags    *atomic.Bool
+	replica string // the file that stands for its replica; "" for a stand-in
+	filled  bool
 }
 
-func (b memoryBroker) Ready() error {
-	if b.lags.Load() {
+func (b *memoryBroker) fill() {
+	if b.filled = true; b.replica != "" {
+		_ = os.WriteFile(b.replica, nil, 0o600) // The folder of a killed machine may be gone.
+	}
+}
+
+func (b *memoryBroker) Ready() error {
+	if !b.cluster.hasMajority() || b.lags.Load() {
 		return errors.New("the broker lags")
 	}
 	return nil
 }
 
-func (memoryBroker) Clients() int            { return 0 }
-func (memoryBroker) ClientsNamed(string) int { return 0 }
-func (b memoryBroker) Close() error          { return b.close() }
+func (*memoryBroker) Clients() int            { return 0 }
+func (*memoryBroker) ClientsNamed(string) int { return 0 }
+func (b *memoryBroker) Close() error          { return b.close() }
 
 func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 	if o.StoreDir == "" { // a stand-in
@@ -64,7 +99,7 @@ func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 			return nil, errors.New("the stand-in is refused")
 		}
 		c, err := b.w.clusterNamed(o.Cluster.Name, o.Cluster.Size)
-		return b.addBroker(c), err
+		return b.addBroker(c, ""), err
 	}
 	path := filepath.Join(o.StoreDir, "store")
 	stored, _ := os.ReadFile(path)
@@ -75,20 +110,27 @@ func (b *boot) startBroker(o broker.Options) (ownBroker, error) {
 		return nil, err
 	}
 	c, err := b.w.clusterNamed(name, max(1, o.Cluster.Size))
-	return b.addBroker(c, clients, routes), err
+	return b.addBroker(c, filepath.Join(o.StoreDir, "replica"), clients, routes), err
 }
 
-func (b *boot) addBroker(c *memoryCluster, ports ...io.Closer) ownBroker {
-	c.up.Add(1)
-	end := sync.OnceValue(func() (err error) {
+func (b *boot) addBroker(c *memoryCluster, replica string, ports ...io.Closer) ownBroker {
+	added := &memoryBroker{cluster: c, lags: &b.lags, replica: replica, filled: rundir.Exists(replica)}
+	added.close = sync.OnceValue(func() (err error) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
 		c.up.Add(-1)
+		c.brokers = slices.DeleteFunc(c.brokers, func(other *memoryBroker) bool { return other == added })
 		for _, port := range ports {
 			err = errors.Join(err, port.Close())
 		}
 		return err
 	})
-	context.AfterFunc(b.alive, func() { end() })
-	return memoryBroker{end, &b.lags}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.up.Add(1)
+	c.brokers = append(c.brokers, added)
+	context.AfterFunc(b.alive, func() { added.close() })
+	return added
 }
 
 // clusterNamed returns a cluster, which it creates if necessary. Revisions begin at the time, as with real brokers.
@@ -96,7 +138,7 @@ func (w *world) clusterNamed(name string, size int) (_ *memoryCluster, err error
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.clusters[name] == nil {
-		w.clusters[name] = &memoryCluster{size: int32(size), store: authority.NewMemory(nil), network: comm.NewMemory()}
+		w.clusters[name] = &memoryCluster{size: size, store: authority.NewMemory(nil), network: comm.NewMemory()}
 		err = admin.RaiseTokens(context.Background(), w.clusters[name].store, uint64(time.Now().UnixMilli()))
 	}
 	return w.clusters[name], err
@@ -116,8 +158,7 @@ func (w *world) workingCluster() *memoryCluster {
 
 func (b *boot) connect(ctx context.Context, r *runCluster, _ *slog.Logger) error {
 	for admin.Sleep(ctx, wake.Grid) {
-		if c := b.w.workingCluster(); c != nil && (c.exists.Load() || c.up.Load() >= c.size) {
-			c.exists.Store(true)
+		if c := b.w.workingCluster(); c != nil {
 			b.cluster.Store(c)
 			r.auth, r.servers = b.link(), b.link()
 			return nil

@@ -13,7 +13,7 @@ import (
 )
 
 // AbsenceFile is the name of the file in a launcher's folder that has its [Absence]. It counts only while that folder is
-// locked.
+// locked. The launcher renews the file's time every second.
 const AbsenceFile = "absence.json"
 
 // Absence is what a launcher of a list of machines knows about the absent ones. Commands read it from the run's folder,
@@ -22,6 +22,10 @@ type Absence struct {
 	Machines []string            `json:"machines,omitempty"`
 	Jobs     map[string]Standing `json:"jobs,omitempty"` // the jobs that stand
 	Since    time.Time           `json:"since,omitzero"` // when they began to
+
+	// While jobs stand, these are the servers that are up, and the addresses of the brokers that are.
+	Servers []string `json:"servers,omitempty"`
+	Brokers []string `json:"brokers,omitempty"`
 }
 
 // Standing describes a job that cannot continue without absent machines.
@@ -51,53 +55,82 @@ func (a Absence) standing(job string) (_ Standing, stands bool) {
 	return j, stands
 }
 
-// OnReplacement returns the status of a job on a machine that waits to join its run, and has no files of it. It reports
-// whether a command's argument, which is the name of a job or a path as for [At], means such a job.
-func OnReplacement(arg string) (_ watch.Status, is bool) {
+// OnReplacement returns the folder of a machine that waits to join a run and has no files of it, and the name of the job.
+// It returns nil unless a command's argument, which is the name of a job or a path as for [At], means such a job.
+func OnReplacement(arg string) (_ *Run, job string) {
+	waits := func(r *Run) bool { return r.Absence().unrecorded() != "" }
 	if IsPath(arg) {
 		path := filepath.Clean(arg)
-		if a := (&Run{Dir: path}).Absence(); a.unrecorded() != "" {
-			return a.Status(a.unrecorded())
+		if r := (&Run{Dir: path}); waits(r) {
+			return r, r.Absence().unrecorded()
 		}
-		return statusWithoutRecord(filepath.Dir(path), filepath.Base(path))
+		if r := (&Run{Dir: filepath.Dir(path)}); waits(r) {
+			return r, filepath.Base(path)
+		}
+		return nil, ""
 	}
-	if s, is := statusWithoutRecord(filepath.Join(defaultParent, arg), arg); is || Find(arg) != nil {
-		return s, is
+	if r := (&Run{Dir: filepath.Join(defaultParent, arg)}); waits(r) {
+		return r, arg
 	}
-	var found []watch.Status // A script may name its job otherwise than its folder.
+	var found []*Run // A script may name its job otherwise than its folder.
 	for _, dir := range (&Run{Dir: defaultParent}).match("*") {
-		if s, is := statusWithoutRecord(dir, arg); is {
-			found = append(found, s)
+		if r := (&Run{Dir: dir}); waits(r) {
+			found = append(found, r)
 		}
 	}
-	if len(found) != 1 {
-		return watch.Status{}, false
+	if len(found) != 1 || Find(arg) != nil {
+		return nil, ""
 	}
-	return found[0], true
-}
-
-func statusWithoutRecord(dir, job string) (_ watch.Status, is bool) {
-	a := (&Run{Dir: dir}).Absence()
-	if a.unrecorded() == "" {
-		return watch.Status{}, false
-	}
-	return a.Status(job)
+	return found[0], arg
 }
 
 // Absence returns the report of a live launcher of the folder, or the zero value. In a shared folder, the launcher that
 // hears the most machines counts.
 func (r *Run) Absence() Absence {
-	var all []Absence
-	for _, path := range r.match("machine-*/" + AbsenceFile) {
-		var a Absence
-		if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &a) == nil && rundir.Locked(filepath.Dir(path)) {
-			all = append(all, a)
-		}
-	}
-	if all == nil {
+	all := slices.DeleteFunc(r.launchers(), func(l liveLauncher) bool { return l.reported.IsZero() })
+	if len(all) == 0 {
 		return Absence{}
 	}
-	return slices.MinFunc(all, func(a, b Absence) int { return len(a.Machines) - len(b.Machines) })
+	return slices.MinFunc(all, func(a, b liveLauncher) int { return len(a.report.Machines) - len(b.report.Machines) }).report
+}
+
+// liveLauncher is a launcher of a list that uses the run's folder.
+type liveLauncher struct {
+	dir      string
+	report   Absence
+	reported time.Time // zero if it has no report
+}
+
+// frozenAfter is by how much a report must be older than the latest one for its launcher to count as frozen. It is less than
+// the silence after which the others report that launcher as absent.
+const frozenAfter = 5 * time.Second
+
+// launchers returns the launchers that hold their locks, without the frozen ones. On a file server, the locks of a dead
+// machine last too. It compares only the times of files, so the machines' clocks do not matter.
+func (r *Run) launchers() (all []liveLauncher) {
+	var latest time.Time
+	for _, dir := range r.match("machine-*") {
+		if rundir.Locked(dir) {
+			l := readLauncher(dir)
+			if all = append(all, l); l.reported.After(latest) {
+				latest = l.reported
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(l liveLauncher) bool { return !l.reported.IsZero() && latest.Sub(l.reported) > frozenAfter })
+}
+
+func readLauncher(dir string) liveLauncher {
+	l := liveLauncher{dir: dir}
+	file, err := os.Open(filepath.Join(dir, AbsenceFile)) // An open file has the file server's current time, and not a cached one.
+	if err != nil {
+		return l
+	}
+	defer file.Close() // only read
+	if info, err := file.Stat(); err == nil && json.NewDecoder(file).Decode(&l.report) == nil {
+		l.reported = info.ModTime()
+	}
+	return l
 }
 
 // AddTo adds the absent machines to a job's status. If the job stands, they become the cause of its wait.

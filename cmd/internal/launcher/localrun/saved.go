@@ -29,6 +29,7 @@ type SavedJob struct {
 	plan     *plan.Pipeline
 	store    authority.Authority
 	servers  map[string]*cluster.Node
+	remote   admin.Requester // reaches running servers, in place of servers
 	state    *ledger.State
 	inBackup bool // The checkpoint is in the file at [export.LocalBackupPath], and there are no servers.
 }
@@ -119,6 +120,9 @@ func (j *SavedJob) ask(ctx context.Context, server, what string, req []byte, out
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if j.remote != nil {
+		return j.remote(ctx, server, what, req, out)
+	}
 	return j.servers[server].Answer(what, req, out)
 }
 
@@ -134,9 +138,15 @@ func (j *SavedJob) Checkpoint(ctx context.Context, progress func(string)) (*admi
 	return files, files.Open(ctx, j.store)
 }
 
+// Step returns the step of the job's checkpoint, as users count it.
+func (j *SavedJob) Step() uint64 { return j.plan.Progress(j.state.SavedSteps()) }
+
+// Charged returns the number of rounds that a restore charges to the budget of a private job.
+func (j *SavedJob) Charged() uint64 { return j.state.Spent.Charged() }
+
 // Status describes the job at its latest checkpoint.
 func (j *SavedJob) Status() watch.Status {
-	step := j.plan.Progress(j.state.SavedSteps())
+	step := j.Step()
 	s := watch.Status{
 		Job: j.Record.Name, State: watch.Stopped, Reason: j.state.Reason, Step: step, Steps: j.Record.Spec.StepCount(),
 		Cut: j.state.Newest(), Checkpoint: step, Rollbacks: j.state.Rollbacks, Skipped: j.state.Skipped,

@@ -77,6 +77,7 @@ type agreement struct {
 
 	cutOff      stopwatch // It works without a majority of the brokers.
 	interrupted stopwatch // It knows of a signal that stops the run.
+	dismissed   stopwatch
 	departed    stopwatch
 
 	setback     Setback // of a restore without the store; see [agreement.noteSetback]
@@ -113,6 +114,7 @@ func (a *agreement) decide(now time.Duration) {
 	a.shareBeaten()
 	a.noteSetback()
 	a.refresh()
+	a.noteDismissal()
 	if a.own.Phase != a.phase {
 		a.phase = a.own.Phase
 		a.phaseWaits = newPhaseWaits(now)
@@ -136,6 +138,11 @@ func (a *agreement) decide(now time.Duration) {
 func (a *agreement) duty() (Duty, error) {
 	if a.own.GivesWayTo.Host != "" {
 		if duty, why := a.whileGivingWay(); duty != "" {
+			return duty, why
+		}
+	}
+	if a.isDismissed {
+		if duty, why := a.whileDismissed(); duty != "" {
 			return duty, why
 		}
 	}

@@ -1,6 +1,10 @@
 package machines
 
-import "cmp"
+import (
+	"cmp"
+
+	"tributary/internal/runstore"
+)
 
 // The first machines of the list run the brokers, and each broker holds a replica of the store. Their number belongs to
 // the store, so a launcher takes it from the plans that it hears of. The list decides it only for a new run.
@@ -55,8 +59,27 @@ func (v View) startsOver() bool {
 // Majority returns the number of brokers that the store needs.
 func (v View) Majority() int { return v.Brokers()/2 + 1 }
 
-// HasMajority reports whether enough brokers run for the store to work.
+// HasMajority reports whether enough brokers run for the store to work. A leader that still stands may fill an empty
+// broker, which counts from then on.
 func (v View) HasMajority() bool {
-	brokers := v[:v.Brokers()]
-	return 2*len(brokers.In(Absent, Meeting)) < len(brokers)
+	brokers, running, filled := v.Brokers(), 0, 0
+	for i := range v[:brokers] {
+		if s := &v[i]; s.Phase != Absent && s.Phase != Meeting {
+			if running++; !s.EmptyBroker {
+				filled++
+			}
+		}
+	}
+	if filled == 0 && !v.Any(State.Stays) { // The store is new, and temporary brokers stand in for the absent ones.
+		return 2*running > brokers
+	}
+	return runstore.Elects(brokers, running, filled)
+}
+
+// HasReplica reports whether the machine's broker has a replica of the store, or its folder if it has no plan yet.
+func (s State) HasReplica() bool {
+	if s.In(Absent, Meeting) {
+		return s.Holds.Store
+	}
+	return !s.EmptyBroker
 }

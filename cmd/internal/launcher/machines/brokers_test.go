@@ -126,3 +126,27 @@ func TestReplacementOutranksAFastClockAfterARestart(t *testing.T) {
 	w.replace(3)
 	w.exits(all[3], 2*time.Minute, "h4 has replaced this machine")
 }
+
+// The broker that comes in place of a lost one has no vote, so the present machines need a new store.
+func TestEmptyBrokerMakesNoMajority(t *testing.T) {
+	for name, trained := range map[string]time.Duration{"before a checkpoint": 2 * stepTime, "after one": 3 * checkpointEvery * stepTime} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 1, 4)
+			w.least, w.away, w.config.Wait = 3, []int{2}, 10*time.Second
+			for _, place := range []int{0, 1, 3} {
+				w.start(w.list, place)
+			}
+			w.awaitTraining()
+			w.pass(trained)
+			lost, saved := w.at(1), w.job().saved.step
+			w.losePower(lost)
+			w.loseDisk(lost)
+			w.pass(20 * time.Second)
+			w.away = []int{1}
+			w.start(w.list, 2)
+			if w.awaitStepsOn(3); len(w.jobs) != 2 || w.resumedAt != saved {
+				w.fail("the run has had %d stores, and has resumed at step %d, want 2 and %d", len(w.jobs), w.resumedAt, saved)
+			}
+		})
+	}
+}

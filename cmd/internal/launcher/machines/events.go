@@ -42,6 +42,9 @@ func FolderChanged(holds Holding) Event {
 // BrokerStarted says that the machine's broker accepts connections.
 func BrokerStarted() Event { return Event{func(s *State) { s.Listens = true }} }
 
+// BrokerCaughtUp says that the machine's broker has a current replica of the store.
+func BrokerCaughtUp() Event { return Event{func(s *State) { s.EmptyBroker = false }} }
+
 // OpensJobs says that this launcher restores and resumes the jobs.
 func OpensJobs() Event { return Event{func(s *State) { s.Opens = true }} }
 
@@ -73,6 +76,9 @@ func (s *State) stopRun(why error) {
 
 // StartFailed makes all launchers fail with an error that has kept the jobs from being opened.
 func StartFailed(why error) Event { return Event{func(s *State) { s.Error = why.Error() }} }
+
+// Dismissed says that `tributary stop` has asked this launcher to end the run's launchers.
+func Dismissed() Event { return Event{func(s *State) { s.Dismisses = true }} }
 
 // Noticed says that a launcher has got a signal while the run stops.
 func Noticed() Event { return Event{func(s *State) { s.Notice = true }} }

@@ -30,6 +30,8 @@ type exchange struct {
 	relay    relay
 	disputes disputes
 
+	isDismissed bool // See dismissal.go.
+
 	heard      side // See [exchange.hear].
 	sideUnseen stopwatch
 	givingWay  stopwatch
@@ -172,6 +174,7 @@ func (x *exchange) learnAll(all holders) {
 func (x *exchange) hello() hello {
 	h := hello{Release: x.cfg.Release, List: x.cfg.List, Name: x.cfg.Name(), Job: x.cfg.Job, Age: x.now, Started: x.own.hasStarted(),
 		Ends: x.own.Ends() || x.own.Departs, Side: x.side(), Replaces: x.own.waitsAsReplacement() || x.view.Any(State.waitsAsReplacement)}
+	h.Dismisses = x.own.Dismisses
 	h.Runs = x.own.hasStarted() || x.view.Any(func(s State) bool { return s.hasStarted() && !s.Ends() })
 	if h.Runs {
 		h.Holders = slices.Clone(x.holders)
@@ -203,6 +206,7 @@ func (x *exchange) greet(l *link, other hello) {
 	}
 	if err == nil {
 		x.hear(other.Side)
+		x.isDismissed = x.isDismissed || other.Dismisses
 	}
 	if err == nil && len(other.Holders) == len(x.holders) {
 		x.learnAll(other.Holders)

@@ -37,7 +37,8 @@ type Note struct {
 	End  End      `json:"end,omitempty"`
 	Led  []string `json:"led,omitempty"` // the machines that have led
 
-	Jobless bool `json:"jobless,omitempty"` // The run has no job yet, so any other run may take over the folder.
+	Jobless     bool `json:"jobless,omitempty"`      // The run has no job yet, so any other run may take over the folder.
+	EmptyBroker bool `json:"empty_broker,omitempty"` // The broker's folder is no replica of the store yet.
 	// Beaten lists the later stores that have given way to this one. A folder of such a store that comes back gives way
 	// too, even while this store does not train.
 	Beaten []int64 `json:"beaten,omitempty"`
@@ -57,7 +58,8 @@ type Note struct {
 func (s Status) Note(m Machine) Note {
 	own := s.View[m.Place]
 	return Note{Plan: own.Plan, End: own.End, Jobless: own.runWithJob() == 0, Term: own.Term, StoppedTerm: max(own.StoppedTerm, own.ClosedTerm),
-		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders, Beaten: own.Holds.Beaten}
+		LatestTerm: s.LatestTerm, Replaced: m.List.Replaced(s.Hosts), Host: m.Name(), Holders: s.holders, Beaten: own.Holds.Beaten,
+		EmptyBroker: own.EmptyBroker}
 }
 
 // hostsFor returns the machines that have replaced entries of the list.
@@ -165,7 +167,7 @@ func (f Folder) Holding(notes map[int]Note) Holding {
 	_, h.Own = notes[f.Place]
 	h.StoppedTerm = notes[f.Place].StoppedTerm
 	h.Term = notes[f.Place].Term
-	h.Store = h.Own && notes[f.Place].Plan.Store == h.Plan.Store && rundir.Exists(f.Broker())
+	h.Store = h.Own && notes[f.Place].Plan.Store == h.Plan.Store && !notes[f.Place].EmptyBroker && rundir.Exists(f.Broker())
 	return h
 }
 

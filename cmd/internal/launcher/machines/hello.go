@@ -22,6 +22,8 @@ type hello struct {
 	LooksUp  bool    `json:",omitzero"` // The sender only greets; see [exchange.lookUp].
 	Replaces bool    `json:",omitzero"` // The sender is a waiting replacement that has met the run, or hears one.
 
+	Dismisses bool `json:",omitzero"` // See [Process.Dismisses].
+
 	Side     side `json:",omitzero"`
 	ToFormer bool `json:",omitzero"` // set with LooksUp; see [exchange.greetFormer]
 }

@@ -109,7 +109,7 @@ func (v View) setbackWithoutStore() (greatest Setback, _ error) {
 		switch {
 		case i.Latest.Private:
 			return Setback{}, fmt.Errorf("job %q is private, and the absent machines may have spent more of its budget", s.Job)
-		case s.To == 0:
+		case s.To == 0 && (s.From > 0 || i.sources == nil): // A job without a checkpoint begins again from its record.
 			return Setback{}, fmt.Errorf("the present machines have no complete checkpoint of job %q", s.Job)
 		}
 		for _, x := range i.sources {

@@ -86,6 +86,7 @@ func (w *world) giveWay(l *launcher) {
 	}
 	if own.Run != 0 && (own.Run != winner.Run || own.Store > winner.Store) && !w.shared { // The launcher or the user moves the files.
 		*d = disk{}
+		w.loseReplicas(l)
 		delete(w.notes, w.folder(l.cfg.Machine))
 	}
 	l.status.Cause = fmt.Errorf("it has given way: %v", l.status.Cause)
@@ -262,6 +263,7 @@ func TestPartialStoreGivesWay(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		w, all := trainedFor(t, 5, withLeast(3))
 		first := w.job()
+		w.copyAllTo(all[0])
 		w.isolate(all[:3], time.Hour)
 		list := slices.Clone(w.list)
 		list[2] = w.newHost()
@@ -310,12 +312,13 @@ func TestWhyNoPart(t *testing.T) {
 		'l': holding(saved, func(s *State) { s.Holds.Plan.Size = 3 }),
 		'p': holding(saved, func(s *State) { s.Stock.Jobs[0].Private = true }),
 		'0': holding(JobFiles{SeenJob: saved.SeenJob}, unchanged),
+		's': holding(JobFiles{SeenJob: SeenJob{Name: saved.Name}}, unchanged),
 	}
 	for machines, want := range map[string]string{
 		"ee--": noError, "-ee-": noError, "ej--": noError, "he--": noError, "hn--": noError,
 		"e--e": "2 of the first 3", "e3--": "only 2 of 3", "ek--": "on b lacks that flag", "ff--": "--fresh needs all",
 		"en--": "on b differs", "em--": "b has met a run", "ue--": "needs --until-finished", "le--": "another length",
-		"pe--": "is private", "0e--": "no complete checkpoint",
+		"pe--": "is private", "0e--": "no complete checkpoint", "se--": noError,
 	} {
 		list := List{"a", "b", "c", "d"}
 		v := make(View, len(list))
@@ -361,6 +364,7 @@ func TestBeatenStoreStaysBeaten(t *testing.T) {
 	for seed := range 4 {
 		w, all := trainedFor(t, 5, withLeast(3))
 		first := w.job()
+		w.copyAllTo(all[0])
 		w.isolate(all[:3], time.Hour)
 		list := slices.Clone(w.list)
 		list[2] = w.newHost()

@@ -24,7 +24,10 @@ func firstState(cfg Config, own State) State {
 }
 
 // begin leaves the handshake with a plan.
-func (s *State) begin(plan Plan) { s.Phase, s.Plan, s.Store = Starting, plan, plan.Store }
+func (s *State) begin(plan Plan, hasBroker bool) {
+	s.Phase, s.Plan, s.Store = Starting, plan, plan.Store
+	s.EmptyBroker = hasBroker && !(s.Holds.Store && s.Holds.Plan.Store == plan.Store)
+}
 
 // PartsStarted says that the machine's broker and server are up.
 func PartsStarted() Event { return Event{func(s *State) { s.Phase = Ready }} }

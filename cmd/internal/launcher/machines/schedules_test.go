@@ -14,8 +14,11 @@ import (
 func (w *world) disturb() {
 	places := w.shuffledPlaces()
 	first, second := w.at(places[0]), w.at(places[1])
-	event := w.draw.IntN(16)
+	event := w.draw.IntN(18)
 	switch event {
+	case 16, 17:
+		w.swapBrokers(first)
+		return
 	case 0:
 		w.shiftList(places[0])
 		return
@@ -61,6 +64,16 @@ func (w *world) disturb() {
 		w.signal(second)
 	case 7:
 		w.takeAway(w.drawPlaces()...)
+	}
+}
+
+// swapBrokers takes a machine away with its disk. If others are away, one of those comes instead, sooner or later.
+func (w *world) swapBrokers(lost *launcher) {
+	w.losePower(lost)
+	w.loseDisk(lost)
+	w.pass(w.upTo(30 * time.Second))
+	if len(w.away) > 0 && (w.away[0] < w.brokers || !w.hasBroker(lost) || w.brokersAway() < w.brokers-w.majority()) {
+		w.away = append(w.away[1:], lost.cfg.Place)
 	}
 }
 

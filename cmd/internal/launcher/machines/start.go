@@ -138,7 +138,7 @@ func (a *agreement) adopt(plan Plan) {
 		a.learn(place, holder{Host: host, Term: 1})
 	}
 	a.update(func(s *State) {
-		s.begin(plan)
+		s.begin(plan, a.cfg.Place < plan.BrokerCount())
 		s.Founders = founders
 		s.Replaces = false
 		s.KnownRun = 0

@@ -50,6 +50,8 @@ type Process struct {
 	KnownRun   int64 `json:",omitzero"` // the run that it has met, if that has a job
 	GivesWayTo Rival `json:",omitzero"` // See [side.givesWayTo].
 
+	Dismisses bool `json:",omitzero"` // `tributary stop` has asked it to end the launchers that wait; see dismissal.go.
+
 	Recovers   bool          `json:",omitzero"` // It may give up a launch that cannot continue: it has --until-finished, and no private job.
 	Recovered  bool          `json:",omitzero"` // It has done so, and no job has made a step since.
 	Waited     time.Duration `json:",omitzero"` // for absent machines, before it gave up the previous launch
@@ -75,8 +77,10 @@ type Launch struct {
 	Plan     Plan    `json:",omitzero"` // set after the phase Meeting
 	Founders []int64 `json:",omitzero"` // if it has made the plan: Started of the brokers' launchers at that time
 	Listens  bool    `json:",omitzero"` // Its broker accepts connections.
-	Opens    bool    `json:",omitzero"` // It has begun to restore and resume the jobs.
-	Job      string  `json:",omitzero"` // the scripts' job; set once scripts may start
+	// EmptyBroker is true from the start of a broker without a replica of the store until it has caught up.
+	EmptyBroker bool   `json:",omitzero"`
+	Opens       bool   `json:",omitzero"` // It has begun to restore and resume the jobs.
+	Job         string `json:",omitzero"` // the scripts' job; set once scripts may start
 
 	Led       []string `json:",omitzero"` // the machines that have led; set once this one has
 	Succeeded bool     `json:",omitzero"` // Its scripts have ended well.

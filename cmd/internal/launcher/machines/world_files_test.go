@@ -119,3 +119,10 @@ func (w *world) restorable(launchers []*launcher) (step int) {
 	}
 	return step
 }
+
+// beginsAgain reports whether the launchers have the record of the job, and know of no checkpoint.
+func (w *world) beginsAgain(launchers []*launcher) bool {
+	hasRecord := func(l *launcher) bool { return w.diskOf(l).run == w.run }
+	return slices.ContainsFunc(launchers, hasRecord) &&
+		!slices.ContainsFunc(launchers, func(l *launcher) bool { return hasRecord(l) && w.diskOf(l).latest.step > 0 })
+}

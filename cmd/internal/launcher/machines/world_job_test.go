@@ -152,6 +152,13 @@ func (w *world) copyPart(l *launcher) {
 	d.parts = append(d.parts, parts[0])
 }
 
+// copyAllTo gives a machine all parts of the latest checkpoint, so that its side of a partition can train.
+func (w *world) copyAllTo(l *launcher) {
+	for shard := range w.list {
+		w.diskOf(l).parts = append(w.diskOf(l).parts, modelPart{w.job().saved, shard})
+	}
+}
+
 // hasCopies reports whether a launcher with a signal may stop waiting for copies.
 func (w *world) hasCopies(l *launcher) bool {
 	return w.uncopied(l) == nil || w.now-l.signalledAt > copyLimit
@@ -222,7 +229,7 @@ func (w *world) openJob(l *launcher) bool {
 	j, servers := w.jobOf(l), w.serversWith(l)
 	if !j.known || !w.canRead(l, j.saved) {
 		needed := len(w.list)
-		if !j.known && (l.own.KnownRun == 0 || w.restorable(servers) > 0) {
+		if !j.known && (l.own.KnownRun == 0 || w.restorable(servers) > 0 || w.beginsAgain(servers)) {
 			needed -= len(l.view.LeftOut())
 		}
 		if len(l.view.Where(State.Stays)) < needed || len(servers) < needed || slices.ContainsFunc(l.status.Launchers(), State.HasNotice) {
@@ -268,6 +275,7 @@ func (w *world) loseDisk(l *launcher) {
 	if !w.shared {
 		delete(w.disks, l.host)
 		delete(w.met, l.host)
+		w.loseReplicas(l)
 		delete(w.notes, w.folder(l.cfg.Machine))
 	}
 }

@@ -36,7 +36,8 @@ type world struct {
 	copyTime       time.Duration       // how long a server needs to pass on one part
 	startTime      time.Duration       // how long a broker and a server need to start
 	away           []int               // the places of the machines that have not come yet
-	met            map[string]Met      // by host
+	stores         map[int64]*modelStore
+	met            map[string]Met // by host
 	run            int64
 	history        []string
 }
@@ -80,7 +81,7 @@ const instant = 50 * time.Millisecond
 
 func newWorld(t *testing.T, seed uint64, size int) *world {
 	w := &world{t: t, draw: rand.New(rand.NewPCG(seed, 0)), notes: map[string]Note{}, skews: map[string]time.Duration{},
-		disks: map[string]*disk{}, jobs: map[int64]*modelJob{}, met: map[string]Met{},
+		disks: map[string]*disk{}, jobs: map[int64]*modelJob{}, stores: map[int64]*modelStore{}, met: map[string]Met{},
 		cuts: map[[2]string]time.Duration{}, config: Config{Wait: 30 * time.Second, Limit: 5 * time.Minute, UntilFinished: true}}
 	w.brokers = []int{1: 1, 2: 1, 3: 3, 4: 3, 5: 5}[min(size, 5)]
 	for range size {
@@ -97,6 +98,7 @@ func (w *world) storeEarlierRun() {
 	plan := Plan{Run: 1, Store: 1, Size: len(w.list), Trainers: len(w.list), Ranks: 1}
 	for place := range w.list {
 		w.notes[w.folder(Machine{List: w.list, Place: place})] = Note{Plan: plan, End: Stopped, Term: 2}
+		w.storeOf(1).filled[w.folder(Machine{List: w.list, Place: place})] = true
 	}
 }
 
@@ -146,7 +148,7 @@ func (w *world) holding(m Machine) (h Holding) {
 		}
 	}
 	h = latestHolding(notes)
-	h.Own, h.Store, h.Term = has, own.Term > 0 && m.Place < w.brokers && own.Plan.Store == h.Plan.Store, own.Term
+	h.Own, h.Store, h.Term = has, own.Term > 0 && m.Place < w.brokers && !own.EmptyBroker && own.Plan.Store == h.Plan.Store, own.Term
 	h.StoppedTerm = own.StoppedTerm
 	return h
 }
@@ -295,6 +297,7 @@ func (w *world) do(l *launcher, act action) {
 func (w *world) step() {
 	if w.now += instant; w.now%stepTime == 0 {
 		w.checkSides()
+		w.fillBrokers()
 		w.advanceJobs()
 	}
 	for _, l := range w.launchers {
@@ -352,22 +355,6 @@ func (w *world) checkAdmission(l *launcher) {
 	}
 }
 
-// reachesBroker reports whether b runs a broker of l's store, and l reaches it.
-func (w *world) reachesBroker(l, b *launcher) bool {
-	return w.hasBroker(b) && !b.own.Departs && b.own.Plan.Store == l.own.Plan.Store && w.healed(l, b) <= w.now
-}
-
-// reachesStore reports whether a launcher reaches a majority of its plan's brokers.
-func (w *world) reachesStore(l *launcher) bool {
-	places := map[int]bool{}
-	for _, b := range w.launchers {
-		if w.reachesBroker(l, b) {
-			places[b.cfg.Place] = true
-		}
-	}
-	return len(places) >= w.majority()
-}
-
 // obey takes a launcher's next step.
 func (w *world) obey(l *launcher) {
 	holdsLock := func(x *launcher) bool { return !x.own.Locked && w.folder(x.cfg.Machine) == w.folder(l.cfg.Machine) }
@@ -412,6 +399,10 @@ func (w *world) obey(l *launcher) {
 func (w *world) work(l *launcher) {
 	opener, awaited := l.view.Opener(!w.jobOf(l).known)
 	switch phase := l.own.Phase; {
+	case phase == Starting && w.hasBroker(l) && !w.isFilled(l):
+	case l.own.EmptyBroker:
+		l.update(BrokerCaughtUp().Apply)
+		l.refresh()
 	case phase == Starting && w.now < l.admittedAt+w.startTime:
 	case phase == Starting:
 		l.update(PartsStarted().Apply)

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -69,14 +70,24 @@ func (a *Absences) Run(ctx context.Context) {
 	}
 }
 
-// write stores a report that has changed. After a failure, the next turn tries again.
+// write stores a report that has changed, and otherwise renews its time. After a failure, the next turn tries again.
 func (a *Absences) write(path string, report *localrun.Absence) {
-	if reflect.DeepEqual(report, a.written) {
+	if reflect.DeepEqual(report, a.written) && renew(path) == nil {
 		return
 	}
 	if text, err := json.Marshal(report); err == nil && checkpoint.WriteFile(path, text) == nil {
 		a.written = report
 	}
+}
+
+// renew writes the first byte of a report again. That sets the file's time by the clock of its file server.
+func renew(path string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString("{")
+	return errors.Join(err, file.Close())
 }
 
 func (a *Absences) say(report *localrun.Absence) {
@@ -98,7 +109,12 @@ func (a *Absences) describe(s machines.Status) *localrun.Absence {
 	if report.Machines == nil || v.Any(machines.State.Ends) || v.HasMajority() && !v.Any(lacksParts) {
 		return report
 	}
-	report.Jobs = map[string]localrun.Standing{}
+	report.Jobs, report.Servers = map[string]localrun.Standing{}, a.m.servers()
+	for place, address := range a.m.BrokerAddresses(s, machines.BrokerPort) {
+		if v[place].Listens {
+			report.Brokers = append(report.Brokers, "tls://"+address)
+		}
+	}
 	if report.Since = a.Latest().Since; report.Since.IsZero() {
 		report.Since = time.Now()
 	}
@@ -153,8 +169,7 @@ func (a *Absences) waitOf(s machines.Status, j *localrun.History) watch.Wait {
 func waitForBrokers(s machines.Status) watch.Wait {
 	v := s.View
 	absent, brokers := v.In(machines.Absent), v[:v.Brokers()]
-	hasStore := func(s machines.State) bool { return s.Holds.Store || !s.In(machines.Absent, machines.Meeting) }
-	lacking, candidates := v.Majority()-len(brokers.Where(hasStore)), brokers.In(machines.Absent)
+	lacking, candidates := v.Majority()-len(brokers.Where(machines.State.HasReplica)), brokers.In(machines.Absent)
 	switch {
 	case lacking <= 0:
 		return watch.Wait{}

@@ -35,12 +35,13 @@ type fetcher struct {
 	*Keeper
 	began    time.Time
 	bytes    atomic.Int64
-	paused   map[machines.Fetch]time.Time // until when a fetch is not repeated
+	paused   map[machines.Fetch]time.Time // when a fetch has last ended
+	failed   map[machines.Fetch]int       // 1 after a warning about a fetch, and one more for each quick repeat
 	failures int                          // since the last success
 }
 
 func newFetcher(k *Keeper) *fetcher {
-	return &fetcher{Keeper: k, began: time.Now(), paused: map[machines.Fetch]time.Time{}}
+	return &fetcher{Keeper: k, began: time.Now(), paused: map[machines.Fetch]time.Time{}, failed: map[machines.Fetch]int{}}
 }
 
 func (f *fetcher) run(ctx context.Context) {
@@ -71,13 +72,28 @@ func (f *fetcher) next(s machines.Status) (_ machines.Fetch, found bool) {
 	if time.Since(f.began) < admissionTime && s.View.GoesOn() {
 		return machines.Fetch{}, false
 	}
-	maps.DeleteFunc(f.paused, func(_ machines.Fetch, until time.Time) bool { return time.Now().After(until) })
+	maps.DeleteFunc(f.paused, func(x machines.Fetch, ended time.Time) bool { return time.Since(ended) > f.pauseAfter(x, s) })
 	for _, x := range s.Fetches(f.m.Place) {
 		if _, pauses := f.paused[pauseKey(x)]; !pauses && f.locks.Mark() {
 			return x, true
 		}
 	}
 	return machines.Fetch{}, false
+}
+
+// quickRepeats limits the attempts at a source with a signal, which stays for as long as it is asked for files.
+const quickRepeats = 5
+
+// pauseAfter returns for how long a fetch is not repeated. A source with a signal will be gone before a long pause ends.
+func (f *fetcher) pauseAfter(x machines.Fetch, s machines.Status) time.Duration {
+	if failed := f.failed[x]; failed > 0 && (failed > quickRepeats || !sourceLeaves(x, s)) {
+		return backupRetry
+	}
+	return time.Second
+}
+
+func sourceLeaves(x machines.Fetch, s machines.Status) bool {
+	return slices.ContainsFunc(s.Launchers(), func(l machines.State) bool { return l.Host == x.From && l.HasNotice() })
 }
 
 // attempt does a fetch for as long as it is wanted. A failure only causes a warning.
@@ -97,19 +113,22 @@ func (f *fetcher) attempt(ctx context.Context, x machines.Fetch) {
 	})
 	defer done()
 	err := f.fetch(ctx, x)
-	pause := time.Second
+	key := pauseKey(x)
 	switch {
 	case ctx.Err() != nil:
 	case err == nil:
 		f.failures = 0
+		delete(f.failed, key)
 		f.tellFetched()
+	case f.failed[key] > 0 && sourceLeaves(x, f.m.status()): // One warning is enough for the quick repeats.
+		f.failed[key]++
 	case f.failures > 1 || errors.Is(err, syscall.ENOSPC): // The first failures are usually those of a machine that has just left.
 		f.m.Say("warning: this machine cannot fetch the checkpoint of job %q from %s: %v", x.Job.Name, x.From, err)
-		pause = backupRetry
+		f.failed[key] = 1
 	default:
 		f.failures++
 	}
-	f.paused[pauseKey(x)] = time.Now().Add(pause)
+	f.paused[key] = time.Now()
 }
 
 func (f *fetcher) tellFetched() {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"tributary/cmd/internal/launcher/machines"
 )
@@ -84,6 +85,18 @@ func TestStatusSaysHowManyMachinesANewStoreNeeds(t *testing.T) {
 		s := machines.Status{View: machines.View{empty, empty, {}, {}}, Hosts: machines.List{"a", "b", "c", "d"}}
 		if got := waitForBrokers(s).Text; !strings.HasSuffix(got, want) {
 			t.Errorf("--min-machines %d: got %q", least, got)
+		}
+	}
+}
+
+func TestNoticeOfTheSourceEndsThePauseOfAFailedFetch(t *testing.T) {
+	x := machines.Fetch{From: "b"}
+	f := newFetcher(&Keeper{})
+	f.failed[x] = 1
+	for phase, want := range map[machines.Phase]time.Duration{machines.Training: backupRetry, machines.Leaving: time.Second} {
+		source := machines.State{Phase: phase, Process: machines.Process{Host: "b"}}
+		if got := f.pauseAfter(x, machines.Status{View: machines.View{source}}); got != want {
+			t.Errorf("with a source that is %s, the pause is %v, want %v", phase, got, want)
 		}
 	}
 }

@@ -4,6 +4,7 @@
 // Each part owns its state:
 //
 //   - [Restorer] restores the jobs of a run whose store or checkpoint files were lost.
+//   - [SoleStore] does so for a run without a list.
 //   - [BackupFile] reads the backup that --from names.
 //   - [LocalBackups] keeps a backup of each job on up to eight machines.
 //   - [Departure] lets a machine that got a signal leave only when the others have its files.

@@ -1,0 +1,102 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/frontend/cli"
+	"tributary/cmd/internal/frontend/follow"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/watch"
+)
+
+// stepFlag lets the user accept an older checkpoint.
+type stepFlag struct {
+	Step *uint64 `help:"Take the older checkpoint of this step from the run's folder. The command names it if a stalled job's latest one cannot be read." placeholder:"STEP" env:"-"`
+}
+
+// savedSource is a checkpoint that a command reads without the store.
+type savedSource struct {
+	*localrun.SavedJob      // nil if the command must connect with its flags
+	mayGoOn            bool // The job is stalled, and was not stopped.
+	link               *cli.Link
+}
+
+func (s savedSource) close() {
+	if s.link != nil {
+		_ = s.link.Close() // It has only read.
+	}
+}
+
+// openSaved calls [locate] for a command that saves a checkpoint, and opens the job if its run has ended or is stalled.
+// The caller must close the result.
+func (f stepFlag) openSaved(ctx context.Context, flags *follow.ClusterFlags, job *string) (s savedSource, err error) {
+	at, err := locate(flags, query{job: job})
+	if err != nil {
+		return s, err
+	}
+	absence := at.absence(flags)
+	reported, stands := absence.Status(*job)
+	run := at.folder(flags)
+	switch {
+	case !stands && f.Step == nil && at.ended == nil:
+		return s, nil
+	case !stands && f.Step == nil:
+		s.SavedJob, err = run.Open(ctx, *job)
+		return s, err
+	case run == nil:
+		return s, errors.New("--step reads the folder of a run: name that folder, or leave the flag out for the latest checkpoint")
+	}
+	s.mayGoOn = stands && reported.State != watch.Stopped
+	h, err := run.History(*job)
+	if err != nil {
+		return s, err
+	}
+	wanted := h.Step()
+	if f.Step != nil {
+		wanted = *f.Step
+	}
+	own, _ := run.Open(ctx, *job) // Without it, the error below says that the folder has no checkpoint.
+	if own != nil && own.Step() > 0 && (own.Step() == wanted || f.Step == nil && own.Step() > wanted) {
+		s.SavedJob = own
+		return s, nil
+	}
+	if wanted == h.Step() && absence.Brokers != nil && s.openOnServers(ctx, flags.Broker, run, h, absence) == nil {
+		return s, nil
+	}
+	return s, unreadable(h, wanted, own, reported)
+}
+
+// openOnServers opens the latest checkpoint on the servers that a stalled job has left.
+func (s *savedSource) openOnServers(ctx context.Context, access cli.Broker, run *localrun.Run, h *localrun.History, left localrun.Absence) error {
+	access.NATS, access.Wait = strings.Join(left.Brokers, ","), 2*time.Second
+	link, err := access.Connect(ctx, "tributary command", cli.Log{Level: "error"}.New())
+	if err != nil {
+		return err
+	}
+	if s.SavedJob, err = run.OpenOnServers(ctx, h, left.Servers, admin.NATSRequester(link.NATS())); err != nil {
+		return errors.Join(err, link.Close())
+	}
+	s.link = link
+	return nil
+}
+
+// unreadable returns the error for a checkpoint that is not there. own is what the folder has, or nil.
+func unreadable(h *localrun.History, wanted uint64, own *localrun.SavedJob, reported watch.Status) error {
+	name := h.Record.Name
+	text := fmt.Sprintf("this machine has no complete checkpoint of job %q at step %d", name, wanted)
+	switch {
+	case h.Step() == 0:
+		return fmt.Errorf("job %q has no checkpoint yet: see tributary status %[1]s", name)
+	case wanted == h.Step() && reported.AbsentMachines != nil:
+		text = fmt.Sprintf("job %q is stalled, and its checkpoint at step %d cannot be read without %s", name, wanted, watch.List(reported.AbsentMachines))
+	}
+	if own == nil || own.Step() == 0 {
+		return fmt.Errorf("%s: try another machine of the run, or see tributary status %s", text, name)
+	}
+	return fmt.Errorf("%s: for the one that this machine has, add --step %d", text, own.Step())
+}

@@ -1,0 +1,92 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"tributary/checkpoint"
+	"tributary/cluster"
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/shell"
+)
+
+// SoleStore restores the jobs of a run without a list whose store is lost, damaged, or older than the checkpoints.
+type SoleStore struct {
+	Store  authority.Authority
+	Folder *localrun.Run
+	Server string // the folder of the run's server, which must not be running
+	Say    func(format string, args ...any)
+}
+
+// Restore restores all jobs that need it. It returns an error if the scripts would start one over beside its checkpoints.
+func (s SoleStore) Restore(ctx context.Context) error {
+	if err := s.endLeases(ctx); err != nil {
+		return fmt.Errorf("the store in %s: %w", s.Folder.Dir, err)
+	}
+	for _, name := range s.Folder.Jobs() {
+		if err := s.restore(ctx, name); err != nil {
+			return err
+		}
+		if err := s.Folder.ForgetConsent(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endLeases deletes the leases of the last launch's server and scripts. In a truncated store they may never expire.
+func (s SoleStore) endLeases(ctx context.Context) error {
+	leases, err := s.Store.List(ctx, admin.TurnPrefix)
+	if own, missing := s.Store.Get(ctx, admin.NodePrefix+filepath.Base(s.Server)); missing == nil {
+		leases = append(leases, own)
+	}
+	for _, e := range leases {
+		if _, failure := s.Store.CAS(ctx, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true}); !errors.Is(failure, authority.ErrConflict) {
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+func (s SoleStore) restore(ctx context.Context, name string) error {
+	r, err := cluster.PlanOutdated(ctx, s.Store, name, map[string]string{filepath.Base(s.Server): s.Server})
+	if r == nil && err == nil {
+		err = s.checkUnrecorded(ctx, name)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("the store in %s lacks job %q, which cannot be restored: %w; put its files back, or start over with --fresh",
+			s.Folder.Dir, name, err)
+	case r == nil:
+		return nil
+	case r.Job.Spec.IsPrivate() && !r.Decided.Finished && !s.Folder.HasConsent(name):
+		return errors.Join(fmt.Errorf("the store in %s is damaged or outdated, and job %q is private, so a restore may forget spent budget: "+
+			"confirm the budget with: tributary restore %s", s.Folder.Dir, name, shell.Quote(s.Folder.PathOf(name))), s.Folder.AskConsent(name))
+	}
+	if err := r.Do(ctx, s.Store); err != nil {
+		return fmt.Errorf("job %q is not restored: %w", name, err)
+	}
+	s.Say("the run's store was lost, damaged or older than its checkpoints, so job %q is restored at %s %d", name, jobflags.StepUnit(r.Job.Spec), r.Step)
+	return nil
+}
+
+// checkUnrecorded returns an error if a job's folder has checkpoints, although no record says whose they are.
+func (s SoleStore) checkUnrecorded(ctx context.Context, name string) error {
+	for _, key := range []string{admin.JobKey(name), admin.DeletedPrefix + name} {
+		if _, err := s.Store.Get(ctx, key); !errors.Is(err, authority.ErrNotFound) {
+			return err
+		}
+	}
+	dir := filepath.Join(s.Server, name)
+	files, _ := checkpoint.Find(dir) // The server reports a folder that cannot be read.
+	if slices.ContainsFunc(files, func(f checkpoint.File) bool { return f.Cut.Step > 0 && !f.Left }) {
+		return fmt.Errorf("%s has checkpoints, but no record of the job", dir)
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+"""A run on one machine continues from its checkpoint, whatever has become of its store."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+from typing import Callable
+
+from cluster import long
+from test_run import PROGRAMS, Launch
+
+# It stops the run at the step in the variable UNTIL.
+SCRIPT = """
+def at(step):
+    print("computing", step)
+    if step == int(os.environ["UNTIL"]):
+        sys.exit(0)
+
+train(at, steps=40)
+"""
+PRIVATE_JOB = """
+name: fit
+data: {name: digits}
+federated: {clients: 4, rounds: 100000}
+privacy: {epsilon: 8, delta: 1e-4, clip: 1}
+"""
+PRIVATE_SCRIPT = """#!/bin/sh
+unset TRIBUTARY_RANKS
+"$TRIBUTARY_PS" status fit >/dev/null 2>&1 || "$TRIBUTARY_PS" submit job.yaml
+"$TRIBUTARY_WORKER" run --job fit &
+until "$TRIBUTARY_PS" status fit --json | grep -q '"checkpoint":[1-9]'; do sleep 0.1; done
+"$TRIBUTARY_PS" stop fit
+"""
+
+
+def cut_to(fraction: float) -> Callable[[pathlib.Path], None]:
+    return lambda path: os.truncate(path, int(path.stat().st_size * fraction))
+
+
+DAMAGES = {"emptied": cut_to(0), "halved": cut_to(0.5), "shortened": cut_to(0.9), "deleted": os.remove}
+
+
+class LostStore(Launch):
+    side_by_side = True
+
+    def run_until(self, step: int, code: int = 0) -> str:
+        self.env["UNTIL"] = str(step)
+        return self.run_to_end("--max-restarts", "0", "fit.py", code=code)
+
+    def stopped_run(self) -> pathlib.Path:
+        """Stops a run at step 30, and returns the folder of its store."""
+        self.script(SCRIPT)
+        self.run_until(20)
+        self.assertIn("stopped at step 30", self.run_until(30))
+        return self.dir / "runs/fit/cluster/broker"
+
+    def continues(self) -> str:
+        """Checks that the run continues at step 30, and returns its result."""
+        out = self.run_until(-1)
+        self.assertEqual(out.partition("computing ")[2].split()[0], "30", out)
+        return self.result(out)
+
+    def test_a_missing_store(self) -> None:
+        shutil.rmtree(self.stopped_run())
+        self.continues()
+
+    def test_checkpoints_without_a_record_are_not_given_up(self) -> None:
+        store = self.stopped_run()
+        shutil.rmtree(store)
+        for path in (store.parent / "ps-1/fit").iterdir():
+            if path.is_file() and path.suffix != ".db":
+                path.unlink()
+        self.assertIn("has checkpoints, but no record", self.run_until(-1, code=1))
+        self.assertIn("computing 0", self.run_to_end("--fresh", "fit.py"))
+
+    def test_a_private_job_needs_consent_for_each_loss(self) -> None:
+        (self.dir / "job.yaml").write_text(PRIVATE_JOB)
+        (self.dir / "fit").write_text(PRIVATE_SCRIPT)
+        (self.dir / "fit").chmod(0o755)
+        self.run_to_end("fit")
+        restore = [PROGRAMS["TRIBUTARY_PS"], "restore", "runs/fit"]
+        for _ in range(2):
+            shutil.rmtree(self.dir / "runs/fit/cluster/broker")
+            for answer in "n", "y":
+                self.assertRegex(self.run_to_end("fit", code=1), "confirm the budget with: .*tributary restore runs/fit")
+                done = subprocess.run(restore, input=answer, cwd=self.dir, env=self.env, text=True, capture_output=True)
+                self.assertRegex(done.stdout, "charged for [1-9]", done.stderr)
+            self.assertRegex(self.run_to_end("fit"), "is restored at round [1-9]")
+
+    @long
+    def test_each_file_is_damaged_in_turn(self) -> None:
+        store, runs, intact = self.stopped_run(), self.dir / "runs", self.dir / "intact"
+        files = [path for path in sorted(store.rglob("*")) if path.is_file()]
+        self.assertIn("meta.inf", [path.name for path in files])
+        shutil.copytree(runs, intact)
+        want = self.continues()
+        for path in files:
+            for name, damage in DAMAGES.items():
+                with self.subTest(file=str(path.relative_to(store)), damage=name):
+                    shutil.rmtree(runs)
+                    shutil.copytree(intact, runs)
+                    damage(path)
+                    self.assertEqual(self.continues(), want)
