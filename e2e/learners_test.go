@@ -44,5 +44,5 @@ func TestBrowserLearners(t *testing.T) {
 	b.open(start(t, "web", "ps", "web", "--nats", r.url).address())
 	b.reads(sentence, "^stuck was in none of the last [0-9]+ rounds", patience)
 	b.reads("document.body.innerText", `(?is)learners, goodput.*tokens/s.*w1`, patience)
-	b.shot("learners")
+	b.wideAndNarrow("learners")
 }

@@ -24,6 +24,7 @@ func paste(t *testing.T, command string, more ...string) *proc {
 
 // TestBrowserCauses: while one process after another fails, the page names it as the commands do, and its advice works.
 func TestBrowserCauses(t *testing.T) {
+	tier.Long(t)
 	b := newTab(t)
 	r := newSteadyRig(t, smallJob(t, "steps=1000000", "servers=1", "workers=2", "ranks=2", "checkpoint.every=1000", "timeouts.worker=3s"))
 	r.server("spare", "--lease-ttl", "1m").says("is up", patience)

@@ -31,7 +31,7 @@ func TestBrowserNodes(t *testing.T) {
 		b.reads(text, `(?s), `+c.heading+`.*Node \d+ is farthest.*consensus distance\s+\d`, patience)
 		b.reads(`String(document.querySelectorAll('.network svg > path').length)`, "^"+c.edges+"$", patience)
 		b.reads(`String(`+text+`.includes('client'))`, "false", patience)
-		b.shot("nodes-" + c.id)
+		b.wideAndNarrow("nodes-" + c.id)
 	}
 	b.reads(text, `w1\s+finished`, patience)
 	b.reads(`String(document.querySelectorAll('.river .bad').length)`, "^0$", patience)
@@ -44,5 +44,5 @@ func TestBrowserNodes(t *testing.T) {
 	b.reads(headings, `^run\|rule\|model\|`, patience)
 	b.reads(text, `adam\s+FedAdam\s+mlp 8`, patience)
 	b.reads(text, `nodes\s+dsgd\s+softmax`, patience)
-	b.shot("nodes-compared")
+	b.wideAndNarrow("nodes-compared")
 }

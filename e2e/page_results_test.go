@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"tributary/internal/tier"
 	"tributary/measure"
 )
 
@@ -123,6 +124,7 @@ func TestBrowserNumbers(t *testing.T) {
 
 // TestBrowserRounds: a run that counts all its clients, and a cluster's job that samples them, both show their rounds.
 func TestBrowserRounds(t *testing.T) {
+	tier.Long(t)
 	b, dir := newTab(t), t.TempDir()
 	sets := []string{"federated.rounds=90", "federated.local.epochs=1", "model={kind: softmax}", "timeouts.worker=1m"}
 	start(t, "up", "ps", "up", write(t, fedJob(t, sets...)), "--dir", filepath.Join(dir, "all")).succeeds()

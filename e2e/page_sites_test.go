@@ -77,7 +77,7 @@ func TestBrowserWaitingRound(t *testing.T) {
 	b.reads(sentence, `(?s)Waiting for site "island", which has left, in round 3, for \d+ \w+ now.*absent=\["island", "hill"\]`, patience)
 	b.reads(siteTable, cells("loss dice state harbour 0 2 2 2 70 2.0000 0.7000 is connected "+
 		"island 1 2 2 2 60 2.0000 0.6000 awaited, has left hill 2 0 none none none none none absent"), patience)
-	b.shot("waiting-round")
+	b.wideAndNarrow("waiting-round")
 
 	input.Close()
 	b.reads(sentence, `(?s)Stopped after 2 rounds.*resume=True`, patience)
@@ -102,7 +102,7 @@ func TestBrowserThousandClients(t *testing.T) {
 	b.reads("String(document.querySelectorAll('.sites tbody tr').length)", "^20$", patience)
 	b.eval(`document.querySelector('.sites th:last-child button').click()`)
 	b.reads(siteTable, cells("<b>dice 999 0 none 0 5 1.0000 0.001000 998"), patience)
-	b.shot("thousand-clients")
+	b.wideAndNarrow("thousand-clients")
 	b.eval(`document.querySelector('.sites .tools button:last-child').click()`)
 	b.reads(siteTable, cells("<b>dice 979 "), patience)
 	b.eval(`Object.assign(document.querySelector('.sites input'), {value: '512'}).dispatchEvent(new Event('input'))`)

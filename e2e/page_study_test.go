@@ -201,7 +201,7 @@ func TestBrowserManySettings(t *testing.T) {
 		simulatedRun{fields: fields, rounds: 3, planned: 3, score: func(int) float64 { return float64(1+i) / 30 }}.write(t, filepath.Join(dir, fmt.Sprint("run-", i)))
 	}
 	b.open(start(t, "web", "ps", "web", dir, "--http", "127.0.0.1:0").address())
-	b.reads(secondKey, `^([^|]*lr=\d [^|]+(\||$)){8}$`, patience)
+	b.reads(secondKey, `^(keep=\d lr=\d [^|]+(\||$)){8}$`, patience)
 	b.reads(`[...document.querySelectorAll('th.field')].map((e) => e.textContent + '|').join('')`, `^([^|]+\|){6}$`, patience)
 	b.reads(headings, `optimizer\.hyper\.lr`, patience) // Only this field tells some of the groups apart.
 	b.reads("document.querySelectorAll('tbody input:disabled').length", "^2$", patience)

@@ -203,5 +203,5 @@ func TestBrowserTables(t *testing.T) {
 	b.open(start(t, "web", "ps", "web", "--nats", r.url).address())
 	b.reads(sentence, "^The embedding tables are 84 % full", patience)
 	b.reads("document.body.innerText", `(?is)embeddings, 84.% of 0.066 MB.*recent\s+2\s.*user\s+24\s`, patience)
-	b.shot("tables")
+	b.wideAndNarrow("tables")
 }

@@ -92,6 +92,9 @@ func TestTokenInAddress(t *testing.T) {
 			t.Errorf("%s: the cookie gives %d", target, w.Code)
 		}
 	}
+	if w := ask(t, "GET", "/", "127.0.0.1:8470", "Cookie", "tributary_8470=old"); !strings.Contains(w.Body.String(), "restart") {
+		t.Errorf("the cookie of an earlier start gives %q", w.Body)
+	}
 	if w := ask(t, "GET", "/?token=wrong", "127.0.0.1:8470"); w.Code != http.StatusUnauthorized || len(w.Result().Cookies()) != 0 {
 		t.Errorf("a wrong token gives %d and %v", w.Code, w.Result().Cookies())
 	}

@@ -20,3 +20,17 @@ func TestFolderShowsTheMetricsOfRegisteredClients(t *testing.T) {
 		t.Errorf("the curve ends with %v", x)
 	}
 }
+
+// A job whose rounds wait for all clients records none, and its grid follows its progress, also backwards.
+func TestGridOfAJobThatCountsAllClients(t *testing.T) {
+	var r rounds
+	var seen uint64
+	for _, step := range []uint64{3, 5, 1_000_000_000, 4} {
+		r.countAll(1000, step)
+		n := r.since(seen, false)
+		seen = r.newest
+		if last := n.Columns[len(n.Columns)-1]; last.Round != step || n.From > step || len(last.Outcomes) != 1000 || n.Most > 12 || n.Never != 0 {
+			t.Errorf("at step %d: rounds from %d to %d, %d in all, and %d clients without any", step, n.From, last.Round, n.Most, n.Never)
+		}
+	}
+}

@@ -77,9 +77,11 @@ export class Study {
     const others = this.fields.filter((path) => !this.summaries.some((key) => summaries[key].includes(path))), room = maxColumns - this.summaries.length;
     this.columns = others.length > room ? mostTelling(others, this.listed, this.summaries.includes('rule')).slice(0, room).sort(inOrder) : others;
   }
-  // legend names each row by up to four settings in which the rows differ. Rows that these do not tell apart also get their names.
+  // legend names each row by the settings in which the rows differ or, if those are many, by some that tell them apart.
+  // Rows that are alike also get their names.
   legend(rows) {
-    const paths = mostTelling(this.fields.filter((path) => path !== 'name'), rows.length > 1 ? rows : this.all).slice(0, 4).sort(inOrder);
+    const main = Object.values(summaries).flat(), fields = distinct([...main, ...this.fields]).filter((path) => path !== 'name');
+    const telling = (few) => mostTelling(fields, rows.length > 1 ? rows : this.all, few).sort(inOrder), paths = telling(telling(false).length > 4);
     const labels = rows.map((row) => paths.filter((path) => row.field(path))
       .map((path) => (path === 'strategy' ? '' : lastKey(path, paths) + '=') + text(row.field(path), 40)).join(' '));
     return labels.map((label, i) => (label && labels.filter((other) => other === label).length < 2 ? label : `${label} ${text(rows[i].name, 60)}`.trim()));
