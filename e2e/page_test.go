@@ -40,7 +40,7 @@ func TestBrowserUp(t *testing.T) {
 	}
 	// A worker may give a metric any name.
 	b.eval(`import('./stream.js').then(({Run}) => {
-		const run = new Run('j'), news = {events: [], patches: ['constructor', '__proto__'].map((curve) => ({curve, from: 0, stretches: []}))};
+		const run = new Run(), news = {events: [], patches: ['constructor', '__proto__'].map((curve) => ({curve, from: 0, stretches: []}))};
 		run.take({news}); run.take({news});
 		window.curveNames = Object.keys(run.curves).join(' ');
 	}), ''`)

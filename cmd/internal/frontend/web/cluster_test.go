@@ -28,13 +28,14 @@ func (c *troubled) Records(ctx context.Context) ([]*job.Record, error) {
 
 func TestClusterSaysTheCause(t *testing.T) {
 	stopped := watch.Status{Job: "digits", State: watch.Stopped, Nodes: []watch.Node{{Name: "ps-1", Alive: true}}}
+	unknown := watch.Status{Job: "digits", State: watch.Unknown}
 	waits := watch.Status{Job: "digits", WaitingFor: &watch.Wait{Seconds: 5, Text: "a worker", Hint: "Start one with:", Command: "this"}}
 	for want, c := range map[string]*troubled{
 		"No heartbeat: ps-1":              {fake: fake{status: stopped}, processes: []Process{{Name: "ps-1", State: "dead"}}},
 		"1 of 2 processes answer":         {fake: fake{status: stopped}, processes: []Process{{Name: "spare", State: "alive"}}},
 		"Start one with: this":            {fake: fake{status: waits}},
-		"The broker does not answer":      {err: ErrNoBroker},
-		"The list of jobs cannot be read": {err: errors.New("context deadline exceeded")},
+		"The broker does not answer":      {fake: fake{status: unknown}, err: ErrNoBroker},
+		"The list of jobs cannot be read": {fake: fake{status: unknown}, err: errors.New("context deadline exceeded")},
 	} {
 		s := &Server{Cluster: c}
 		v := s.lookAtCluster(t.Context()).Say

@@ -10,8 +10,12 @@ import { Sites } from './sites.js';
 
 const drawn = { silent: true, halt: true, failover: true, rollback: false, move: false, back: false }; // events on the curves: is it bad?
 
+// table has a title for each column. On a narrow screen, its cells carry their titles.
+const table = (titles, rows) => el('div', { class: 'scroll' }, el('table', { class: 'runs list' }, el('tr', { class: 'hide' }, titles.map((x, i) => el('th', { class: i > 0 && 'n' }, x))),
+  rows.map((cells) => el('tr', {}, cells.map((x, i) => el('td', { class: i > 0 && 'n', 'data-title': i > 0 && titles[i] }, x))))));
+
 export function jobPage(main, id) {
-  const run = new Run(id), cursor = new Cursor(), say = new Sentence();
+  const run = new Run(), cursor = new Cursor(), say = new Sentence();
   const loss = new Chart('training loss', { height: 'tall', format: figure, scaleName: 'loss', cursor });
   const judged = new Chart('', { height: 'low', format: figure, cursor });
   const speed = new Chart('steps per second', { height: 'low', format: rate, zero: true, time: true });
@@ -61,20 +65,19 @@ export function jobPage(main, id) {
     flow.hidden = !m.live || !(s.workers?.length || s.nodes?.length);
     if (!flow.hidden) river(flow, s, going && !stuck);
     learners.hidden = !going || !s.learners;
-    const row = (tag, cells) => el('tr', {}, cells.map((x, i) => el(tag, { class: i > 0 && 'n' }, x)));
-    if (s.learners) fill(learners, s.learners, () => [el('h2', {}, `learners, goodput ${whole(s.goodput)}`), el('div', { class: 'scroll' }, el('table', {}, row('th', ['name', 'tokens/s', 'kB/s up', 'kB/s down', 'steps counted', 'rounds missed']),
-      s.learners.map((l) => row('td', [l.why || l.name, rate(l.tokens_per_second), rate(l.sent_bytes_per_second / 1e3), rate(l.received_bytes_per_second / 1e3), whole(l.counted), int(l.missed_rounds)]))))]);
+    if (s.learners) fill(learners, s.learners, () => [el('h2', {}, `learners, goodput ${whole(s.goodput)}`), table(['name', 'tokens/s', 'kB/s up', 'kB/s down', 'steps counted', 'rounds missed'],
+      s.learners.map((l) => [l.why || l.name, rate(l.tokens_per_second), rate(l.sent_bytes_per_second / 1e3), rate(l.received_bytes_per_second / 1e3), whole(l.counted), int(l.missed_rounds)]))]);
     clients.hidden = !m.live || !s.clients;
     const sites = (s.clients || []).map((c) => [c.name, int(c.number), c.state]);
-    fill(clients, sites, () => [el('h2', {}, 'registered clients'), el('div', { class: 'scroll' }, el('table', {}, row('th', ['name', 'number', 'state']), sites.map((x) => row('td', x))))]);
+    fill(clients, sites, () => [el('h2', {}, 'registered clients'), table(['name', 'number', 'state'], sites)]);
     consortium.show(m, members);
     const e = m.live && s.embeddings, mb = (bytes) => rate(bytes / 1e6);
     tables.hidden = !e;
-    if (e) fill(tables, e, () => [el('h2', {}, `embeddings, ${whole(e.used_ratio)} of ${mb(e.limit_bytes)} MB`), el('div', { class: 'scroll' }, el('table', {}, row('th', ['table', 'rows', 'MB']),
-      e.tables.map((t) => row('td', [t.name, int(t.rows), mb(t.bytes)]))))]);
+    if (e) fill(tables, e, () => [el('h2', {}, `embeddings, ${whole(e.used_ratio)} of ${mb(e.limit_bytes)} MB`), table(['table', 'rows', 'MB'],
+      e.tables.map((t) => [t.name, int(t.rows), mb(t.bytes)]))]);
     const reported = (s.measures || []).filter((x) => /^(client|fit)_/.test(x.name)).map((x) => [x.title, valued(x.value, x)]);
     metrics.hidden = !reported.length;
-    fill(metrics, reported, () => [el('h2', {}, `metrics of the ${members}`), el('table', {}, row('th', ['metric', 'mean by examples']), reported.map((x) => row('td', x)))]);
+    fill(metrics, reported, () => [el('h2', {}, `metrics of the ${members}`), table(['metric', 'mean by examples'], reported)]);
     rounds.show(m.rounds, run);
     what();
     where(m.live ? s : {});
@@ -88,8 +91,7 @@ export function jobPage(main, id) {
       f && `Failovers: ${s.failovers}. The last was at step ${int(f.step)} and took ${f.seconds.toFixed(1)} s: ${f.text}.`,
       (s.stream_refused || s.stream_damaged) && `Replication messages: ${int(s.stream_refused || 0)} refused, ${int(s.stream_damaged || 0)} damaged.`].filter(Boolean);
     places.hidden = !rows.length && !notes.length;
-    fill(places, [rows, notes], () => [el('h2', {}, 'servers'), el('table', { hidden: !rows.length }, el('tr', {}, ['server', ...columns.map((c) => c[1])].map((x) => el('th', {}, x))),
-      rows.map((row) => el('tr', {}, row.map((x) => el('td', {}, x))))), ...notes.map((x) => el('p', {}, x))]);
+    fill(places, [rows, notes], () => [el('h2', {}, 'servers'), rows.length > 0 && table(['server', ...columns.map((c) => c[1])], rows), ...notes.map((x) => el('p', {}, x))]);
   }
 
   function what() {

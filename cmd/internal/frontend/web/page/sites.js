@@ -16,7 +16,7 @@ export class Sites {
     this.head = el('tr', {});
     this.body = el('tbody', {});
     this.box = el('section', { class: 'card sites', hidden: true }, this.title, this.tools,
-      el('div', { class: 'scroll' }, el('table', { class: 'runs' }, el('thead', {}, this.head), this.body)));
+      el('div', { class: 'scroll' }, el('table', { class: 'runs list' }, el('thead', {}, this.head), this.body)));
   }
 
   // show takes a message, which has the results only if they have changed, and the word for its clients.
@@ -60,6 +60,6 @@ export class Sites {
     this.count.textContent = rows.length ? `${int(first + 1)} to ${int(first + cells.length)} of ${int(rows.length)}` : 'no match';
     fill(this.head, this.columns, () => this.columns.map(([title], i) => el('th', { class: css(i), scope: 'col' }, el('button', { type: 'button', onclick: () => this.sortBy(i) }, title))));
     [...this.head.children].forEach((th, i) => { th.ariaSort = i !== this.sorted ? null : this.sign > 0 ? 'ascending' : 'descending'; });
-    fill(this.body, cells, () => cells.map((row) => el('tr', {}, row.map((x, i) => el('td', { class: css(i) }, x)))));
+    fill(this.body, cells, () => cells.map((row) => el('tr', {}, row.map((x, i) => el('td', { class: css(i), 'data-title': i > 0 && this.columns[i][0] }, x)))));
   }
 }

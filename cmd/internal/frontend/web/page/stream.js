@@ -4,7 +4,7 @@ import { el, fill, span, command } from './dom.js';
 
 // Run holds what the server has sent about one run. Users name curves, so their map has no prototype.
 export class Run {
-  constructor(id) { this.id = id; this.curves = Object.create(null); this.events = []; this.rounds = []; }
+  constructor() { this.curves = Object.create(null); this.events = []; this.rounds = []; }
 
   take(m) {
     const n = m.news;
@@ -16,7 +16,6 @@ export class Run {
     if (n.events.some((e) => e.kind === 'checkpoint')) this.events = this.events.filter((e) => e.kind !== 'checkpoint'); // the newest is enough
     this.events.push(...n.events);
     if (m.rounds) this.rounds = this.rounds.filter((r) => r.round < m.rounds.from).concat(m.rounds.columns).slice(-m.rounds.most);
-    this.last = m;
   }
 }
 
