@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -93,8 +94,18 @@ func decodeSafetensors(r *io.SectionReader, l *layout.Layout) ([]float32, error)
 	if err != nil {
 		return nil, err
 	}
-	params := make([]float32, l.P)
 	var errs []error
+	if 4*int64(l.P) > data.Size() { // The layout may be a claim of the file itself, so it gets no memory yet.
+		for i := range l.Tensors {
+			if _, err := findTensor(head, data, &l.Tensors[i]); errors.Is(err, errTruncated) {
+				return nil, err
+			} else if err != nil {
+				errs = append(errs, err)
+			}
+		}
+		return nil, cmp.Or(errors.Join(errs...), errors.New("has tensors that overlap"))
+	}
+	params := make([]float32, l.P)
 	for i := range l.Tensors {
 		t := &l.Tensors[i]
 		if err := decodeTensor(head, data, t, params[t.Offset:t.Offset+t.Len]); errors.Is(err, errTruncated) {
