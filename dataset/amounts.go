@@ -24,8 +24,11 @@ var (
 
 // namesCodes reports whether a column's name says that its numbers are codes.
 func namesCodes(name string) bool {
-	words := nameWord.FindAllString(capitalsBeforeWord.ReplaceAllString(name, "$1 $2"), -1)
-	return slices.ContainsFunc(words, func(word string) bool { return codeWord.MatchString(strings.ToLower(word)) })
+	return slices.ContainsFunc(wordsOfName(name), func(word string) bool { return codeWord.MatchString(strings.ToLower(word)) })
+}
+
+func wordsOfName(name string) []string {
+	return nameWord.FindAllString(capitalsBeforeWord.ReplaceAllString(name, "$1 $2"), -1)
 }
 
 // hasLeadingZero reports whether a number is written like 007.
@@ -62,6 +65,32 @@ func (v *survey) hasWholeAmounts(read *verdict) bool {
 	return len(rows) > minAmounts && hasGap && single && len(lengths) > 1
 }
 
+// checkClasses returns an error if the many numbers of a label may as well be amounts. They are classes if they are
+// numbered from 0 or 1 almost without gaps, or if the column's name or a leading zero marks them as codes. read is the
+// verdict on the label as amounts.
+func (s *Source) checkClasses(v *survey, read *verdict) error {
+	c, title := &v.columns[v.label], v.title(v.label)
+	if v.rules.UndecidedAreClasses || v.rules.AmountsAreClasses || read.kind != number || namesCodes(c.name) {
+		return nil
+	}
+	values, span := map[float64]bool{}, emptyRange()
+	for _, l := range c.levels {
+		if x, ok := read.numerals.parse(l.written, 64); ok {
+			if hasLeadingZero(l.written) {
+				return nil
+			}
+			values[x] = true
+			span.spread(x)
+		}
+	}
+	numbered := (span.lo == 0 || span.lo == 1) && !span.fractions && 10*float64(len(values)) >= 9*(span.hi-span.lo+1)
+	if len(values) <= fewLevels || numbered {
+		return nil
+	}
+	return byTodaysRules{fmt.Errorf("%s has %d different numbers from %.12g to %.12g, which may be amounts or classes: data.regression=true predicts a number, and %s a class",
+		title, len(values), span.lo, span.hi, columnSetting("words", s.Words, title))}
+}
+
 // classesAdvice says how a label that is read as whole amounts becomes classes. It is empty for other labels, if a
 // schema has decided, and if the label has too many values for classes.
 func (s *Source) classesAdvice(v *survey) string {
@@ -69,10 +98,7 @@ func (s *Source) classesAdvice(v *survey) string {
 	if s.SchemaFile != "" || !v.hasWholeAmounts(&amounts) || tooManyWords(len(c.levels), c.numbers+c.words) {
 		return ""
 	}
-	setting := "data.words=" + v.title(v.label)
-	if !bareWord.MatchString(v.title(v.label)) {
-		setting = "'data.words=" + yamlList([]string{v.title(v.label)}) + "'"
-	}
+	setting := columnSetting("words", s.Words, v.title(v.label))
 	if s.Regression {
 		setting += " without data.regression"
 	}

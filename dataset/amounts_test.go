@@ -34,9 +34,9 @@ func TestWholeAmounts(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		label      func(int) string
-		source     Source
-		regression bool
+		label               func(int) string
+		source              Source
+		regression, refused bool
 	}{
 		"rents":                {label: rent, regression: true},
 		"with decimals":        {label: prices("%d.00", 101, 800, 5), regression: true},
@@ -44,20 +44,30 @@ func TestWholeAmounts(t *testing.T) {
 		"negative ones":        {label: prices("%d", 101, -250, 5), regression: true},
 		"a missing one":        {label: but(9, "None"), regression: true},
 		"one gap":              {label: func(i int) string { return fmt.Sprint(min(i, 1) * (2 + i%100)) }, regression: true},
-		"100 values":           {label: prices("%d", 100, 800, 5)},
+		"100 values":           {label: prices("%d", 100, 800, 5), refused: true},
 		"no gap":               {label: prices("%d", 150, 0, 1)},
-		"none is single":       {label: but(9, "800")},
-		"two spellings of one": {label: but(9, "800.0")},
-		"equal lengths":        {label: prices("%d", 101, 1000, 5)},
+		"none is single":       {label: but(9, "800"), refused: true},
+		"two spellings of one": {label: but(9, "800.0"), refused: true},
+		"equal lengths":        {label: prices("%d", 101, 1000, 5), refused: true},
 		"a leading zero":       {label: but(9, "07")},
 		"a word":               {label: but(9, "ask")},
+		"marks":                {label: prices("%d", 77, 24, 1), refused: true},
+		"few with a unit":      {label: prices("$%d", 30, 500, 10), refused: true},
+		"from 0 with gaps":     {label: prices("%d", 30, 0, 2), refused: true},
+		"20 values":            {label: prices("%d", 20, 800, 5)},
+		"numbered from 1":      {label: prices("%d", 26, 1, 1)},
+		"a few are absent":     {label: func(i int) string { return fmt.Sprint(i%38 + i%38/15) }},
+		"marks of 0.10.0":      {label: prices("%d", 77, 24, 1), source: Source{Rules: reading.Stored(7)}},
+		"balanced marks":       {label: prices("%d", 77, 24, 1), source: Source{Trial: Trial{Balance: true}}},
 		"declared words":       {label: rent, source: Source{Words: []string{"y"}}},
 		"needs classes":        {label: rent, source: Source{Trial: Trial{Balance: true}}},
 		"reading 6":            {label: rent, source: Source{Rules: reading.Stored(6)}},
 	} {
 		c.source.Missing = MissingMean
 		sum, err := described(t, labelled("y", c.label), c.source)
-		if err != nil || (sum.Regression != nil) != c.regression || strings.Contains(sum.Line(), "data.words=y gives classes") != c.regression {
+		if c.refused {
+			wantRefusal(t, err, "data.regression=true predicts a number, and data.words=y a class")
+		} else if err != nil || (sum.Regression != nil) != c.regression || strings.Contains(sum.Line(), "data.words=y gives classes") != c.regression {
 			t.Errorf("%s: got %s, %v", name, sum.Line(), err)
 		}
 	}

@@ -98,7 +98,7 @@ func readSchemaText(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes))
+	text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes), encodingChoice{})
 	if err == nil {
 		b, err = readAll(text)
 	}

@@ -1,6 +1,7 @@
 package dataset
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,6 +74,24 @@ func (v *survey) matching(field string, patterns []string) ([]bool, error) {
 		}
 	}
 	return out, nil
+}
+
+// markColumns marks the columns that data.numbers and data.alike name.
+func (s *Source) markColumns(v *survey) error {
+	amounts, errAmounts := v.matching("data.numbers", s.Numbers)
+	alike, errAlike := v.matching("data.alike", s.Alike)
+	for i := range v.columns {
+		v.columns[i].amounts, v.columns[i].alike = amounts[i], alike[i]
+	}
+	return cmp.Or(errAmounts, errAlike)
+}
+
+// columnSetting returns the assignment that adds a column to a list of the section data, as it is typed after --set.
+func columnSetting(field string, listed []string, title string) string {
+	if len(listed) == 0 && bareWord.MatchString(title) {
+		return "data." + field + "=" + title
+	}
+	return "'data." + field + "=" + yamlList(append(slices.Clone(listed), title)) + "'"
 }
 
 // sideColumn returns the index of the column that a field names. That column must not be the label.

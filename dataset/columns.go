@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // These are the values of [Source.Missing], which selects how missing cells are handled.
@@ -27,11 +28,17 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		out.Reading = v.rules.Version()
 	}
 	var errs []error
-	verdicts := make([]verdict, len(v.columns))
+	if err := s.markColumns(v); err != nil {
+		errs = append(errs, err)
+	}
+	verdicts, unsettled := make([]verdict, len(v.columns)), make([]error, len(v.columns))
 	for i := range verdicts {
 		verdicts[i] = v.decide(i)
 		if note := v.columns[i].unifyBooleans(); note != nil {
 			verdicts[i].made = append(verdicts[i].made, *note)
+		}
+		if unsettled[i] = s.settleSpellings(v, i, &verdicts[i]); unsettled[i] == nil && i != v.label {
+			unsettled[i] = s.settleCodes(v, i, &verdicts[i])
 		}
 	}
 	if v.rows == 0 {
@@ -50,12 +57,13 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	}
 	reserved, wrong := s.named(v)
 	errs = append(errs, wrong...)
-	var wordy, holes []string  // columns that need a word from the user
-	gaps, lacking := v.gaps, 0 // Rows with a gap in any column, and missing cells in the used ones.
+	var wordy, holes []string         // columns that need a word from the user
+	useless := slices.Clone(s.Ignore) // One setting leaves out all columns with too many words or codes.
+	gaps, lacking := v.gaps, 0        // Rows with a gap in any column, and missing cells in the used ones.
 	for i := range v.columns {
 		c, read := &v.columns[i], &verdicts[i]
 		kind, skip := "numbers", ""
-		column := Column{Name: c.name, At: i}
+		column := Column{Name: c.name, At: i, Alike: c.alike && read.kind == word}
 		switch {
 		case c.nested > 0 && (i == v.label || i == owner):
 			errs = append(errs, fmt.Errorf("%s %s%s", v.title(i), nestedColumn, v.oneObjectAdvice()))
@@ -91,6 +99,8 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			errs = append(errs, fmt.Errorf("%s %s, or leave the column out with data.ignore", v.title(i), read.refusal))
 		case read.numerals.Date != "":
 			kind, column.Base = "dates", read.valueRange.base()
+		case read.codes != nil:
+			kind, column.Levels = "words", read.codes
 		case read.kind == number:
 			if column.Base = c.base(); column.Base != 0 {
 				read.made = append(read.made, Decision{c.samples[0], "its distance from " + strconv.FormatFloat(column.Base, 'f', -1, 64), "the column has more digits than a float32"})
@@ -113,7 +123,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 				v.title(i), maxLevels))
 		case c.levels == nil:
 			kind = "words"
-			wordy = append(wordy, v.title(i))
+			wordy, useless = append(wordy, v.title(i)), append(useless, v.title(i))
 		default:
 			kind = "words"
 			column.Levels = names(c.levels)
@@ -133,9 +143,20 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			holes = append(holes, hole)
 			lacking += lacks
 		}
+		if used || skip == "data.client" || skip == "data.columns" {
+			if err := checkComputed(v.uncomputed, i, v.firstLine, v.title(i)); err != nil {
+				errs = append(errs, err)
+			}
+		}
+		if used && unsettled[i] != nil {
+			errs = append(errs, unsettled[i])
+			if read.kind == number {
+				useless = append(useless, v.title(i))
+			}
+		}
 		if used {
 			column.Written = read.written()
-			errs = append(errs, v.doubts(i, read, sum)...)
+			errs = append(errs, s.doubts(v, i, read, sum)...)
 		} else {
 			kind, read.made = "left out", nil
 		}
@@ -146,7 +167,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			out.Label = column
 		} else if used {
 			out.Columns = append(out.Columns, column)
-			if c.padded != "" && read.kind == number {
+			if c.padded != "" && read.kind == number && read.codes == nil && !c.amounts {
 				sum.Notes = append(sum.Notes, fmt.Sprintf("%s is read as amounts, although %q looks like a code: if it is one, name the column in data.words", v.title(i), c.padded))
 			}
 			if c.isIndex() {
@@ -158,7 +179,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		sum.Columns = append(sum.Columns, ColumnSummary{Name: v.title(i), Kind: kind, Why: skip, Features: len(column.Levels), Missing: lacks, Values: c.samples, Decisions: read.made})
 	}
 	if len(wordy) > 0 {
-		errs = append(errs, fmt.Errorf("more than %d different words in %s: leave out what does not help with data.ignore, as in --set 'data.ignore=%s'", maxLevels, list(wordy, 20), yamlList(wordy)))
+		errs = append(errs, fmt.Errorf("more than %d different words in %s: leave out what does not help with data.ignore, as in --set 'data.ignore=%s'", maxLevels, list(wordy, 20), yamlList(useless)))
 	}
 	if len(holes) > 0 && (s.Missing == "" || s.Missing == MissingError) {
 		errs = append(errs, fmt.Errorf("%d rows lack cells, by column: %s; data.missing: mean fills them, drop leaves their rows out", min(gaps, lacking), list(holes, 20)))
@@ -260,7 +281,7 @@ func (c *column) slip() string {
 
 // doubts are the problems with the words and numbers of a column that is used.
 // What is most likely wrong, but can be read, becomes a note.
-func (v *survey) doubts(i int, read *verdict, sum *Summary) (errs []error) {
+func (s *Source) doubts(v *survey, i int, read *verdict, sum *Summary) (errs []error) {
 	c := &v.columns[i]
 	if read.open != "" {
 		sum.Open = append(sum.Open, fmt.Sprintf("%s: %s", v.title(i), read.open))
@@ -268,14 +289,14 @@ func (v *survey) doubts(i int, read *verdict, sum *Summary) (errs []error) {
 	if read.kind != word {
 		return nil
 	}
-	line, stray := 0, ""
+	line := 0
 	for word, l := range c.levels {
-		if b := strayByte(word); b != "" && (stray == "" || l.line < line) {
-			line, stray = l.line, b
+		if s.Encoding != "" && strings.ContainsRune(word, utf8.RuneError) && (line == 0 || l.line < line) {
+			line = l.line
 		}
 	}
-	if stray != "" {
-		errs = append(errs, fmt.Errorf("%s: %s in line %d fits no encoding: save the file as UTF-8", v.title(i), stray, line))
+	if line > 0 {
+		errs = append(errs, fmt.Errorf("%s: line %d has bytes that are no characters in %s: name the encoding in which the file was saved", v.title(i), line, s.Encoding))
 	}
 	apart := 0
 	for _, l := range c.levels {

@@ -54,6 +54,7 @@ func combine(sites []*SiteSchema) (*SiteSchema, error) {
 		counts.Sites += max(1, s.counts.Sites)
 		counts.Drop = counts.Drop || s.counts.Drop
 	}
+	schema.Separator = separatorOf(sites)
 	schema.Label, schema.Classes, err = labels.label()
 	errs := []error{err}
 	for _, group := range features {
@@ -69,6 +70,17 @@ func combine(sites []*SiteSchema) (*SiteSchema, error) {
 		return nil, err
 	}
 	return &SiteSchema{Schema: schema, Warnings: combiningWarnings(sites, labels, features), counts: counts}, nil
+}
+
+// separatorOf returns the separator of a site that depends on the schema's notation, or "" if there is none. The
+// separator then does not speak against that notation.
+func separatorOf(sites []*SiteSchema) string {
+	for _, s := range sites {
+		if slices.ContainsFunc(s.counts.Columns, func(c columnCounts) bool { return c.Marks == marksAmbiguous }) {
+			return s.Schema.Separator
+		}
+	}
+	return ""
 }
 
 // inFixedOrder checks the sites, and sorts them by their content. The sums over them then have one order.

@@ -42,7 +42,7 @@ func (g columnGroup) absentFrom(sites []*SiteSchema) string {
 // counts returns the counts of the combined column, with which the result can be combined with further sites.
 func (g columnGroup) counts() columnCounts {
 	used := g.withValues()
-	out := columnCounts{Name: g[0].Name, At: g[0].At, Empty: len(used) == 0}
+	out := columnCounts{Name: g[0].Name, At: g[0].At, Empty: len(used) == 0, Declared: used.declared()}
 	for i, c := range used {
 		out.Values += c.counts.Values
 		out.Text = out.Text || c.counts.Text
@@ -77,6 +77,10 @@ func (g columnGroup) label() (out Column, classes []string, err error) {
 	}
 	plain, seen := out.numerals(numerals{}), map[string]bool{}
 	classesOf := func(c siteColumn) []string { return c.site.Schema.Classes }
+	if err := g.checkSpellings(classesOf); err != nil {
+		return out, nil, err
+	}
+	out.Alike = g.alike()
 	for _, class := range g.words(classesOf) {
 		seen[class] = true
 	}
@@ -108,8 +112,8 @@ func (g columnGroup) feature() (out Column, err error) {
 		return out, fmt.Errorf("%s has %d different words in %s together, more than %d: write all schemas with --ignore %q",
 			out.title(), len(out.Levels), used.paths(), maxLevels, out.pattern())
 	}
-	out.Mean = used.shares(out.Levels)
-	return out, used.checkText(levelsOf, isMissing)
+	out.Alike, out.Mean = used.alike(), used.shares(out.Levels)
+	return out, cmp.Or(used.checkText(levelsOf, isMissing), used.checkSpellings(levelsOf))
 }
 
 // kind says what the column holds. Sites must agree on that.
@@ -190,43 +194,6 @@ func (g columnGroup) checkText(wordsOf func(siteColumn) []string, readOtherwise 
 		}
 	}
 	return nil
-}
-
-// wordKey returns the form that all spellings of a word share at the site of c.
-func (c siteColumn) wordKey(word string) string {
-	return (&survey{rules: c.site.Schema.Rules()}).key(word)
-}
-
-// words returns the sorted words of all sites, spelled as a file with all their rows would give them.
-func (g columnGroup) words(wordsOf func(siteColumn) []string) []string {
-	pooled := column{levels: map[string]*level{}}
-	for _, c := range g {
-		for _, word := range wordsOf(c) {
-			if l := pooled.levels[c.wordKey(word)]; l != nil {
-				l.mixed = l.mixed || l.written != word
-			} else {
-				pooled.levels[c.wordKey(word)] = &level{written: word}
-			}
-		}
-	}
-	pooled.unifyBooleans()
-	return slices.Sorted(slices.Values(names(pooled.levels)))
-}
-
-// shares returns the share of each of the words among the cells of all sites.
-func (g columnGroup) shares(words []string) []float32 {
-	cells, total := map[string]float64{}, 0.0
-	for _, c := range g {
-		total += float64(c.counts.Values)
-		for i, word := range c.Levels {
-			cells[c.wordKey(word)] += float64(float64(c.Mean[i]) * float64(c.counts.Values))
-		}
-	}
-	shares := make([]float32, len(words))
-	for i, word := range words {
-		shares[i] = float32(cells[g[0].wordKey(word)] / max(1, total))
-	}
-	return shares
 }
 
 // constant returns the only value of a numeric column with all its digits, and reports whether that is known.

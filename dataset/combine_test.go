@@ -130,7 +130,7 @@ func (d *drawnTable) text(site int, order []int) string {
 
 // featureValues returns the values that a schema gives the rows of a file, by the name of their feature. The label is "".
 func featureValues(t fataler, s *Schema, path string) map[string][]float64 {
-	d, _, err := s.ReadExamples(path, MissingMean)
+	d, _, err := s.ReadExamples(path, SiteOptions{Missing: MissingMean})
 	check(t, err)
 	values, names := map[string][]float64{}, s.FeatureNames()
 	for i, x := range d.X {
@@ -277,7 +277,7 @@ func TestSitesWithOtherNotationsAreCombined(t *testing.T) {
 		combined, err := CombineSchemas(sites["north"], sites["south"])
 		check(t, err)
 		for name, site := range sites {
-			d, _, err := combined.Schema.ReadExamples(filepath.Join(dir, name+".csv"), "")
+			d, _, err := combined.Schema.ReadExamples(filepath.Join(dir, name+".csv"), SiteOptions{})
 			check(t, err)
 			for j, c := range combined.Schema.Columns {
 				own := site.Schema.Columns[slices.IndexFunc(site.Schema.Columns, func(own Column) bool { return strings.EqualFold(own.Name, c.Name) })]
@@ -327,7 +327,7 @@ func TestSiteWarnsOfAConstantColumn(t *testing.T) {
 	for _, byRange := range []bool{true, false} {
 		schema := writtenSchema(t, t.TempDir(), "north", "age,drug,dose,y\n30,0,0.1,a\n40,0,0.1,b\n", Source{ByRange: byRange}).Schema
 		for rows, warns := range map[string]bool{"35,0,0.1,a\n36,,0.1,b\n": false, "35,0,0.1,a\n36,1,0.1,b\n": true, "35,1,0.1,a\n": true} {
-			_, notes, err := schema.ReadExamples(siteFile(t, "age,drug,dose,y\n"+rows), "")
+			_, notes, err := schema.ReadExamples(siteFile(t, "age,drug,dose,y\n"+rows), SiteOptions{AcceptLoss: true})
 			if got := fmt.Sprint(notes); err != nil || strings.Contains(got, "as constant") != warns || strings.Contains(got, `has "drug" as constant`) != warns {
 				t.Errorf("by range %v, %q: got %q, %v", byRange, rows, notes, err)
 			}

@@ -33,14 +33,19 @@ func (w *constantWatch) see(x []float32) {
 	}
 }
 
-// notes returns a warning if there are such features, given the names of all.
-func (w *constantWatch) notes(names []string) []string {
-	var lost []string
+// lost returns the quoted names of such features, given the names of all.
+func (w *constantWatch) lost(names []string) (lost []string) {
 	for at, varies := range w.varies {
 		if varies {
 			lost = append(lost, fmt.Sprintf("%q", names[at]))
 		}
 	}
+	return lost
+}
+
+// notes returns a warning if there are such features.
+func (w *constantWatch) notes(names []string) []string {
+	lost := w.lost(names)
 	if lost == nil {
 		return nil
 	}

@@ -55,6 +55,12 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := s.checkDensity(data, v.rows, schema.Dim()); err != nil {
+		return nil, nil, err
+	}
+	if data.format == formatCSV && !s.Rules.TrustsSchemaNotation {
+		schema.Separator = string(v.separator)
+	}
 	r, err := s.rows(data)
 	if err != nil {
 		return nil, nil, err
@@ -68,7 +74,7 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 		d.Owner = make([]int32, v.rows)
 	}
 	columns, _ := s.named(v) // schema has reported what is wrong
-	enc := schema.encoder(v.plain)
+	enc := schema.encoder(v.plain, s.Rules)
 	enc.numbers = r.numbers
 	asText := []int{v.label} // The columns whose cells are needed as text even if the file stores numbers.
 	if owner >= 0 {

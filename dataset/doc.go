@@ -4,7 +4,7 @@
 //
 // docs/data.md is the guide for users. The exact rules follow here. A file is read in two passes: the first decides
 // what each column holds, and the second converts the cells. Training, prediction and world.stored read the same
-// formats.
+// formats. A stored job of an earlier release has exceptions to these rules, in [Source.Rules].
 //
 // # Names and rows
 //
@@ -29,8 +29,14 @@
 // "2024-01-31 14:30+01:00", "31.01.2024", "1/31/24 2:30 PM" and "31 Jan 2024". The column must decide the order of day
 // and month.
 //
-// The encoding of accents, no-break spaces and surrounding spaces do not distinguish words. True, true and TRUE are one
-// word.
+// The encoding of accents, no-break spaces and surrounding spaces do not distinguish words. The lower-case, capitalised
+// and upper-case spellings are one word if it has three or more letters, or is "no". A column with other words that differ
+// only in capitals, width, spaces or a last point is refused. With data.words all its spellings then stay apart, and with
+// data.alike they are merged.
+//
+// A feature of whole numbers holds codes if one has a leading zero and three or more digits, or if the last word of its
+// name is zip, code or id. Up to 64 codes are words, which match by value. With more, such a name is refused, and other
+// columns are amounts. data.numbers turns this rule off.
 //
 // A cell is missing if it is empty, ?, NA, N/A, #N/A, NaN or null. Among numbers, None, - and the errors of spreadsheets
 // are missing too. In a column of data.words, only an empty cell is.
@@ -50,19 +56,27 @@
 //   - The job needs classes: it has a setting that a regression refuses, searches for the best accuracy, names a
 //     classifier or a schema with classes, or is private without a schema.
 //
+// Any other label of more than 20 different numbers is refused, unless its name or a leading zero marks codes, the job
+// needs classes, or the numbers start at 0 or 1 and leave at most a tenth of their range unused.
+//
 // # Formats
+//
+// Text is UTF-8, UTF-16 with a byte order mark, or in the encoding that is named for the file. A mark overrides the name.
 //
 // CSV may end its lines with CR, LF and CRLF in any mixture. A CR without quotes stays in its cell if the rows fit that
 // way.
 //
-// In JSON, null and NaN are missing cells, and Infinity among numbers is refused.
+// In JSON, null and NaN are missing cells, and Infinity among numbers is refused. So is a file whose rows times
+// features exceed 64 times its bytes, as in libsvm.
 //
 // In Parquet, a column of text holds words, as if data.words named it, unless it has dates. A ClassLabel of Hugging
 // Face has its names, and -1 is a missing cell. The index of a data frame is left out, unless data.label, data.client or
 // data.columns names it. Hadoop's LZ4, which Spark writes for "lz4", and LZO are refused.
 //
 // A sheet of a workbook is read like its CSV file, with the stored values of numbers, dates and formulas. A percent
-// cell is 44%, unrounded. Among words, a number has its shortest form. The workbook is held in memory.
+// cell is 44%, unrounded. Among words, a number has its shortest form. The workbook is held in memory. The cells
+// that a table declares as its totals are left out. If the workbook asks to be calculated when it is opened, a used
+// column whose formulas all hold 0 is refused.
 //
 // In libsvm, qid defines the lists of a ranking loss, the weight in label:weight is skipped, and indexes may come in any
 // order.
@@ -76,12 +90,20 @@
 // A folder year=2024 adds the column year. Such columns come first, so the default label is never one of them. Refused
 // are parts with other columns, fewer parts than -of-00003 promises, and a folder that is still being written.
 //
-// # A federated site's file
+// # New rows
 //
-// A site reads its file by the job's schema. Names of columns may differ in capitals. Where the file proves another
-// order of day and month, or other separators in numbers, the site follows the file. It warns if a column's median lies
-// outside the schema's range by a tenth of its width, or any value by ten times that width. It also warns of other
-// values in a column that the schema has as constant.
+// Prediction and federated sites read a file by a schema. Names of columns may differ in capitals. A word that the schema
+// has exactly wins over its other spellings. A look-alike such as m for M is refused.
+//
+// A cell such as 1.400 or 03/04/2024 is read by the first of these that applies: the file's decimal mark, if it is named;
+// a cell of its column that proves the notation; such a cell in another column of the schema; the training's notation.
+// The last is refused if an unused column contradicts it, or a separator other than the training's does: commas go with a
+// decimal point, and semicolons with a decimal comma. A stream is judged by its rows so far, and is refused if a later row
+// contradicts an earlier decision. Among percentages, a plain number within ±1 is refused, unless it is 0.
+//
+// A site refuses a file with a class that the schema lacks, a column in which most cells are unknown words, or other
+// values in a column that the schema has as constant. It warns if a column's median lies outside the schema's range by a
+// tenth of its width, or any value by ten times that width.
 //
 // A numeric column of a schema needs min and max, and a standardised one also center and scale.
 package dataset

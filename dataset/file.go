@@ -40,6 +40,21 @@ func reopen(path string) (opener, error) {
 	return fromMemory(b), err
 }
 
+// rewinder returns a function that reads r from its start again and leaves r where it is, or nil if r is a stream.
+func rewinder(r io.Reader) func() io.Reader {
+	f, ok := r.(*os.File)
+	if !ok {
+		return nil
+	}
+	switch info, err := f.Stat(); {
+	case err == nil && info.IsDir(): // Only its name is used.
+		return func() io.Reader { return f }
+	case err == nil && info.Mode().IsRegular():
+		return func() io.Reader { return io.NewSectionReader(f, 0, info.Size()) }
+	}
+	return nil
+}
+
 func fromMemory(b []byte) opener {
 	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil }
 }

@@ -26,7 +26,7 @@ func (s *Source) openFolder(dir string) (*dataFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &partsTable{folder: f, source: Source{Separator: s.Separator, Decimal: s.Decimal, Rules: s.Rules, Label: "first"}}
+	p := &partsTable{folder: f, source: Source{Separator: s.Separator, Decimal: s.Decimal, Encoding: s.Encoding, names: s.settings(), Rules: s.Rules, Label: "first"}}
 	if s.Label == "" || s.Label == "last" {
 		p.source.Label = "last" // Separators at the ends of lines then add no column.
 	}
@@ -248,7 +248,7 @@ func (r *partsReader) Close() error {
 	if r.part == nil {
 		return nil
 	}
-	for _, note := range r.part.notes() {
+	for _, note := range r.part.top.notes {
 		if notes := r.t.top.notes; len(notes) < 20 && !slices.Contains(notes, note) {
 			r.t.top.notes = append(notes, note)
 		}

@@ -57,8 +57,8 @@ func TestFolderIsOneTable(t *testing.T) {
 			continue
 		}
 		schema, _, _ := Source{Name: "csv", Path: dir, Missing: MissingMean}.Schema()
-		want, _, _ := schema.ReadExamples(siteFile(t, x.plain), "")
-		if d, _, err := schema.ReadExamples(dir, ""); err != nil || !slices.Equal(d.X, want.X) || !slices.Equal(d.Y, want.Y) {
+		want, _, _ := schema.ReadExamples(siteFile(t, x.plain), SiteOptions{})
+		if d, _, err := schema.ReadExamples(dir, SiteOptions{}); err != nil || !slices.Equal(d.X, want.X) || !slices.Equal(d.Y, want.Y) {
 			t.Errorf("%s: a site reads other rows: %v", name, err)
 		}
 		if text, err := ReadAsCSV(dir); err != nil || strings.Count(string(text), "\n") != strings.Count(x.plain, "\n") {

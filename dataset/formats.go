@@ -27,6 +27,9 @@ type dataFile struct {
 	keys    []string    // The columns of JSON objects.
 	parts   *partsTable // It is nil unless the data frame is a folder, which has no opener.
 	numbers [][]bool    // The cells that a workbook stores as numbers.
+	size    int64       // The bytes of a JSON text.
+
+	declared Declarations // What a workbook says about its sheet.
 
 	hasCRLines bool // The first rows of a CSV file show that CR ends some lines, and LF others.
 	keepsCR    bool // Such a file is read as if only LF ended a line.
@@ -47,14 +50,6 @@ func (s *Source) openPath() (data *dataFile, err error) {
 	return data, err
 }
 
-// sheet returns the source's choice of a sheet. A source without a name does not come from a job's section data.
-func (s *Source) sheet() sheetChoice {
-	if s.Name == "" {
-		return sheetChoice{}
-	}
-	return sheetChoice{name: s.Sheet, setting: "data.sheet"}
-}
-
 // openDataFile tells the format of a data frame from its content.
 func (s *Source) openDataFile(open opener) (*dataFile, error) {
 	f, err := open()
@@ -62,7 +57,8 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 		return nil, err
 	}
 	defer f.Close() // only read
-	raw := bufio.NewReader(f)
+	size := &counter{r: f}
+	raw := bufio.NewReader(size)
 	if _, err := raw.Peek(1); err != nil && err != io.EOF {
 		return nil, err
 	}
@@ -72,7 +68,7 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 	if startsWorkbook(raw) {
 		return s.sheet().convert(raw, s.Rules)
 	}
-	br, g, _, err := openText(raw)
+	br, g, err := openText(raw, s.encoding())
 	if err != nil {
 		return nil, err
 	}
@@ -86,15 +82,20 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 		}
 		return data, notATable(head)
 	}
-	keys, err := objectKeys(s.objects(br, g))
-	return &dataFile{open: open, format: formatJSON, keys: keys}, err
+	objects := s.objects(br, g)
+	keys, err := objectKeys(objects)
+	if err != nil {
+		return nil, err
+	}
+	data := &dataFile{open: open, format: formatJSON, keys: keys, size: size.n}
+	return data, s.checkDensity(data, objects.n, s.unignored(keys))
 }
 
 // rows starts a pass over a data frame. The caller closes the reader.
 func (s *Source) rows(data *dataFile) (t *rowReader, err error) {
 	if data.parts != nil {
 		t = data.parts.rows()
-		t.unlabelled = s.Unlabelled
+		t.unlabelled, t.narrows = s.Unlabelled, !s.Rules.WideNumbersArePlain
 		return t, nil
 	}
 	f, err := data.open()
@@ -111,18 +112,18 @@ func (s *Source) rows(data *dataFile) (t *rowReader, err error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	t.file, t.unlabelled = f, s.Unlabelled
+	t.file, t.unlabelled, t.narrows = f, s.Unlabelled, !s.Rules.WideNumbersArePlain
 	return t, nil
 }
 
 func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error) {
-	br, g, text, err := openText(f)
+	separator, encoding := s.Separator, s.encoding()
+	if data.format == formatWorkbook { // Its text is our own.
+		separator, encoding = ",", encodingChoice{}
+	}
+	br, g, err := openText(f, encoding)
 	if err != nil {
 		return nil, err
-	}
-	separator := s.Separator
-	if data.format == formatWorkbook {
-		separator = ","
 	}
 	if data.format == formatJSON {
 		t = objectRows(s.objects(br, g), data.keys)
@@ -132,7 +133,8 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 	if len(data.numbers) > 0 {
 		t.addNumbers(data.numbers)
 	}
-	t.guard, t.text = g, text
+	t.guard, t.uncomputed = g, data.declared.Uncomputed
+	t.top.notes = append(t.top.notes, data.declared.notes()...)
 	return t, nil
 }
 
@@ -171,7 +173,7 @@ func asCSV(b []byte) ([]byte, error) {
 		return s.writeCSV(data)
 	}
 	if isUTF16(b) {
-		text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes))
+		text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes), s.encoding())
 		if err != nil {
 			return nil, err
 		}

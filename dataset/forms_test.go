@@ -16,6 +16,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/unicode/norm"
 	"pgregory.net/rapid"
+
+	"tributary/internal/reading"
 )
 
 // described reads a text as tributary data does.
@@ -60,8 +62,8 @@ func TestForms(t *testing.T) {
 		{"accents both ways", strings.Replace(words, "Orléans", norm.NFD.String("Orléans"), 3), words, Source{}, "in several ways that look the same"},
 		{"classes both ways", strings.Replace(words, "été", norm.NFD.String("été"), 3), words, Source{}, "in several ways that look the same"},
 		{"spaces both ways", strings.Replace(words, "Le Mans", "\u00a0Le\u00a0Mans", 3), words, Source{}, `town: "Le\u00a0Mans" is read as "Le Mans"`},
-		{"Windows-1252", encoded(charmap.Windows1252, words), words, Source{}, "characters are of Windows-1252"},
-		{"two encodings", words[:half] + encoded(charmap.Windows1252, words[half:]), words, Source{}, "characters are of Windows-1252"},
+		{"Windows-1252 in a stored job", encoded(charmap.Windows1252, words), words, Source{Rules: reading.Stored(7)}, ""},
+		{"two encodings in a stored job", words[:half] + encoded(charmap.Windows1252, words[half:]), words, Source{Rules: reading.Stored(7)}, ""},
 		{"UTF-16", encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), words), words, Source{}, ""},
 		{"UTF-16, big-endian", encoded(unicode.UTF16(unicode.BigEndian, unicode.UseBOM), words), words, Source{}, ""},
 		{"lines of a Mac", strings.ReplaceAll(words, "\n", "\r"), words, Source{}, ""},
@@ -177,6 +179,9 @@ func TestAnyForm(t *testing.T) {
 			r.Skip(err) // as if a column had one value
 		}
 		s.Path = write(t, dir, "written", []byte(f.encode(written)))
+		if f.encoding == "1252" {
+			s.Encoding = "windows-1252"
+		}
 		got, err := s.Describe()
 		if err != nil && !f.json && f.separator == "," && f.decimal == "," && strings.Contains(err.Error(), "data.decimal") {
 			s.Decimal = DecimalComma
@@ -266,7 +271,7 @@ func FuzzText(f *testing.F) {
 	f.Add([]byte("\xef\xbb\xbfa\rb\r\x81\xe2\x82"), 5)
 	f.Fuzz(func(t *testing.T, b []byte, piece int) {
 		read := func(r io.Reader) (string, error) {
-			text, err := newText(bufio.NewReaderSize(r, headBytes))
+			text, err := newText(bufio.NewReaderSize(r, headBytes), encodingChoice{})
 			if err != nil {
 				return "", err
 			}

@@ -44,7 +44,7 @@ func (s *Source) useGivenSchema(set *Set, schema *Schema) error {
 			return fmt.Errorf("%s has the column %.40q, which is no feature of this job: write the schema with --ignore %.40[2]q", s.SchemaFile, c.Name)
 		}
 	}
-	examples, notes, err := schema.readExamples(s)
+	examples, notes, err := schema.readExamples(s, true) // The notes report what is lost.
 	if err != nil {
 		return err
 	}

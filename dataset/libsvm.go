@@ -130,10 +130,10 @@ func (l *sparseLine) put(x []float32, base int) error {
 // readLibSVM reads a libsvm file in two passes. The result is dense, so data too
 // sparse for that are refused.
 func (s *Source) readLibSVM(open opener, sum *Summary) (*Examples, *Schema, error) {
-	seen, err := surveySparse(open, false)
+	seen, err := surveySparse(open, s.encoding(), false)
 	if err != nil {
 		// Lines without a label look like those that begin with label:weight.
-		if w, bad := surveySparse(open, true); bad == nil && w.weighted {
+		if w, bad := surveySparse(open, s.encoding(), true); bad == nil && w.weighted {
 			seen, err = w, nil
 		}
 	}
@@ -151,13 +151,13 @@ func (s *Source) readLibSVM(open opener, sum *Summary) (*Examples, *Schema, erro
 		return nil, nil, errors.New("no features")
 	case len(labels) < 2:
 		return nil, nil, errors.New("all labels are the same: there is nothing to learn")
-	case int64(rows)*int64(dim) > max(1<<16, 64*seen.bytes):
+	case tooSparse(rows, dim, seen.bytes):
 		return nil, nil, fmt.Errorf("%d examples of %d features are too sparse: this reader keeps zeros too", rows, dim)
 	}
 	schema := &Schema{Format: "libsvm", Classes: sortLabels(labels, &numerals{}), Columns: []Column{{Features: dim}}, ZeroBased: base == 0, Weighted: seen.weighted}
-	enc := schema.encoder(numerals{})
+	enc := schema.encoder(numerals{}, s.Rules)
 	d := &Examples{X: make([]float32, rows*dim), Y: make([]int32, rows), Dim: dim, Classes: len(schema.Classes)}
-	if _, err = eachSparse(open, seen.weighted, func(l *sparseLine) error {
+	if _, err = eachSparse(open, s.encoding(), seen.weighted, func(l *sparseLine) error {
 		c, ok := enc.class(l.label)
 		if d.N == rows || !ok {
 			return errChanged
@@ -180,7 +180,7 @@ func (s *Source) readLibSVM(open opener, sum *Summary) (*Examples, *Schema, erro
 	}
 	if s.Lists {
 		sum.Notes = append(sum.Notes, "qid defines the lists, and the label is the relevance")
-		return d, schema, rankings(open, d, schema)
+		return d, schema, rankings(open, s.encoding(), d, schema)
 	}
 	if seen.queries {
 		sum.Notes = append(sum.Notes, "qid is skipped")
@@ -197,9 +197,9 @@ type sparseSurvey struct {
 	bytes          int64
 }
 
-func surveySparse(open opener, weighted bool) (*sparseSurvey, error) {
+func surveySparse(open opener, e encodingChoice, weighted bool) (*sparseSurvey, error) {
 	s, err := &sparseSurvey{top: -1, low: maxFeatures, labels: map[string]bool{}}, error(nil)
-	s.bytes, err = eachSparse(open, weighted, func(l *sparseLine) error {
+	s.bytes, err = eachSparse(open, e, weighted, func(l *sparseLine) error {
 		s.rows++
 		s.queries = s.queries || l.query != ""
 		label, err := wholeLabel(l)
@@ -219,13 +219,13 @@ func surveySparse(open opener, weighted bool) (*sparseSurvey, error) {
 }
 
 // eachSparse hands the lines of a file to f and returns its length.
-func eachSparse(open opener, weighted bool, f func(*sparseLine) error) (int64, error) {
+func eachSparse(open opener, e encodingChoice, weighted bool, f func(*sparseLine) error) (int64, error) {
 	file, err := open()
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close() // only read
-	text, err := newText(bufio.NewReaderSize(file, headBytes))
+	text, err := newText(bufio.NewReaderSize(file, headBytes), e)
 	if err != nil {
 		return 0, err
 	}
@@ -272,8 +272,8 @@ func Guess(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer f.Close() // only read
-	clean, err := newText(bufio.NewReaderSize(f, headBytes))
+	defer f.Close()                                                                          // only read
+	clean, err := newText(bufio.NewReaderSize(f, headBytes), encodingChoice{name: "latin1"}) // Only ASCII counts here, and this takes any byte.
 	if err != nil {
 		return "csv", nil // whose reader says why it is none
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // Schema reads all rows of a data frame or libsvm file and returns the schema that federated clients share: the columns with
@@ -37,22 +38,35 @@ func (s *Schema) NoExamples() (*Set, error) {
 	return &Set{Train: s.newExamples(""), Test: s.newExamples(""), Schema: s, Digest: sum}, err
 }
 
-// ReadExamples reads the file of one federated client, whose columns s defines. A word that s does not list counts as a
-// missing cell. missing is as in [Source], except that it defaults to [MissingMean]; means are those of s. A row whose
-// label is not a class of s is left out. The notes report everything that was replaced or left out.
-func (s *Schema) ReadExamples(path, missing string) (d *Examples, notes []string, err error) {
-	return s.readExamples(&Source{Path: path, Missing: missing})
+// SiteOptions say how a federated client reads its file.
+type SiteOptions struct {
+	// Missing is as in [Source], except that it defaults to [MissingMean]. Means are those of the schema.
+	Missing string
+	// Decimal and Encoding are as in [Source].
+	Decimal, Encoding string
+	// AcceptLoss reads the file even if the schema drops a class, most words of a column, or a column that varies.
+	AcceptLoss bool
 }
 
-func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err error) {
-	path, missing := from.Path, from.Missing
-	own, notes := s.withNotationOf(from)
+// ReadExamples reads the file of one federated client, whose columns s defines. A word that s does not list counts as a
+// missing cell. The notes report everything that was replaced or left out.
+func (s *Schema) ReadExamples(path string, o SiteOptions) (d *Examples, notes []string, err error) {
+	from := FileOptions{Decimal: o.Decimal, Encoding: o.Encoding}.source(siteSettings)
+	from.Path, from.Missing = path, o.Missing
+	return s.readExamples(from, o.AcceptLoss)
+}
+
+func (s *Schema) readExamples(from *Source, acceptLoss bool) (d *Examples, notes []string, err error) {
+	path, missing, own := from.Path, from.Missing, s
+	if from.Rules.TrustsSchemaNotation {
+		own, notes = s.withNotationOf(from)
+	}
 	strict := *own
 	strict.Filled = s.Filled && (missing == "" || missing == MissingMean)
 	d = s.newExamples(filepath.Base(path))
 	var unlabelled, unknown, incomplete int
 	var unknownLabel string
-	r, err := strict.eachRow(from, func(r *Reader, row Row, x []float32) error {
+	r, err := strict.eachRow(from, acceptLoss, func(r *Reader, row Row, x []float32) error {
 		switch {
 		case row.Class < 0 && row.Label == "":
 			unlabelled++
@@ -100,25 +114,32 @@ func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err er
 		err = errors.New("the file has no rows")
 	case len(lacks) > 0:
 		err = fmt.Errorf("the model needs columns that are not there: %s", list(lacks, 20))
-	default:
+	case acceptLoss:
 		return d, notes, nil
+	default:
+		if err = r.checkLoss(unknown, unknownLabel); err == nil {
+			return d, notes, nil
+		}
 	}
 	return nil, nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, printableError{err})
 }
 
 // eachRow calls f for every row of a file, with the row's features. Unknown words count as missing cells.
-func (s *Schema) eachRow(from *Source, f func(r *Reader, row Row, x []float32) error) (*Reader, error) {
+func (s *Schema) eachRow(from *Source, acceptLoss bool, f func(r *Reader, row Row, x []float32) error) (*Reader, error) {
 	file, err := os.Open(from.Path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close() // The file is only read.
-	r, err := s.newReader(file, from.Separator, from.sheet(), false)
+	r, err := s.newReader(file, from, false)
 	if err == nil {
 		r.constants = s.watchConstants()
 	}
 	if err == nil && r.enc != nil {
-		r.enc.unknownIsMissing = true
+		r.enc.unknownIsMissing, r.enc.acceptsLoss = true, acceptLoss
+	}
+	if err == nil && r.judge != nil {
+		r.judge.takesUnits = true
 	}
 	for x := make([]float32, s.Dim()); err == nil; {
 		var row Row
@@ -130,6 +151,32 @@ func (s *Schema) eachRow(from *Source, f func(r *Reader, row Row, x []float32) e
 		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, from.Path, printableError{err})
 	}
 	return r, nil
+}
+
+// checkLoss returns an error if the schema has dropped a class, most words of a column, or a column that varies. The
+// file had the given number of rows with a label that the schema lacks, such as label.
+func (r *Reader) checkLoss(rows int, label string) error {
+	s := r.enc.schema
+	var lost []string
+	if rows > 0 && !s.Regression {
+		lost = append(lost, fmt.Sprintf("%d rows of classes that it lacks, such as %.40q", rows, label))
+	}
+	for i, seen := range r.enc.columns {
+		if 2*seen.unknown > seen.words {
+			lost = append(lost, fmt.Sprintf("%d of the %d words in %s, such as %.40q", seen.unknown, seen.words, s.Columns[i].title(), seen.example))
+		}
+	}
+	remedy := "write the schema from rows that have them"
+	if s.Format == "csv" { // In libsvm, it is usual that a sample lacks some features.
+		remedy = "have the operator combine this site's schema with the others"
+		if names := r.constants.lost(s.FeatureNames()); names != nil {
+			lost = append(lost, fmt.Sprintf("the values of %s, which it has as constant", list(names, 10)))
+		}
+	}
+	if lost == nil {
+		return nil
+	}
+	return fmt.Errorf("the job's schema would drop %s: %s, or train without them by adding --accept-loss", strings.Join(lost, ", and "), remedy)
 }
 
 // replaced returns a note for each column in which the rows so far had unknown words or missing cells.

@@ -24,7 +24,7 @@ func TestClientsReadByTheSharedSchema(t *testing.T) {
 		t.Fatal(err)
 	}
 	const site = "outcome;note;ward;age\nwell;x;icu;30\nill;y;maternity;60\nill;z;day;\ncured;z;day;20\n"
-	d, notes, err := schema.ReadExamples(siteFile(t, site), "")
+	d, notes, err := schema.ReadExamples(siteFile(t, site), SiteOptions{AcceptLoss: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,10 +36,10 @@ func TestClientsReadByTheSharedSchema(t *testing.T) {
 			t.Errorf("%q lacks %q", notes, want)
 		}
 	}
-	if d, _, err := schema.ReadExamples(siteFile(t, site), MissingDrop); err != nil || d.N != 1 {
+	if d, _, err := schema.ReadExamples(siteFile(t, site), SiteOptions{Missing: MissingDrop, AcceptLoss: true}); err != nil || d.N != 1 {
 		t.Errorf("with drop: %+v, %v", d, err)
 	}
-	if _, _, err := schema.ReadExamples(siteFile(t, site), MissingError); err == nil || !strings.Contains(err.Error(), `line 3, column "ward"`) {
+	if _, _, err := schema.ReadExamples(siteFile(t, site), SiteOptions{Missing: MissingError}); err == nil || !strings.Contains(err.Error(), `line 3, column "ward"`) {
 		t.Errorf("with error: %v", err)
 	}
 	for text, want := range map[string]string{
@@ -49,7 +49,7 @@ func TestClientsReadByTheSharedSchema(t *testing.T) {
 		"age,ward,outcome\n":                  "no rows",
 		"age,ward,outcome\n30,icu,deceased\n": "no row can be used",
 	} {
-		if _, _, err := schema.ReadExamples(siteFile(t, text), ""); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := schema.ReadExamples(siteFile(t, text), SiteOptions{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestWriteParts(t *testing.T) {
 		if err := set.WriteParts(x.source, [][]int{{5, 0, 1, 9}, {2}}, path); err != nil {
 			t.Errorf("%q: %v", x.row, err)
 		}
-		if d, _, err := set.SharedSchema().ReadExamples(path(0), ""); err != nil || d.N != 4 || d.Y[0] != set.Train.Y[5] {
+		if d, _, err := set.SharedSchema().ReadExamples(path(0), SiteOptions{}); err != nil || d.N != 4 || d.Y[0] != set.Train.Y[5] {
 			t.Errorf("%q: %+v, %v", x.row, d, err)
 		}
 	}

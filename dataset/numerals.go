@@ -79,6 +79,18 @@ func narrow(cell string) string {
 	return strings.ReplaceAll(norm.NFKC.String(cell), "−", "-")
 }
 
+// narrowNumber returns a number with a true minus sign or wide digits in ASCII, so that its marks count like any others.
+// It returns other cells unchanged.
+func narrowNumber(cell string) string {
+	if cell == "" || cell[0] < utf8.RuneSelf {
+		return cell
+	}
+	if plain := narrow(cell); plain != "" && holds(plain, &eitherMark) == number {
+		return plain
+	}
+	return cell
+}
+
 // read parses a cell of a numeric column. It returns the number, if there is one, rounded to a float of the given bit
 // size, and the cell's kind.
 func (n *numerals) read(cell string, bits int) (float64, cellKind) {

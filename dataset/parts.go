@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 )
 
 // SharedSchema returns the schema by which federated clients convert rows to the same examples as s has. It adds the
@@ -62,7 +63,7 @@ func (s *Set) WriteParts(from Source, parts [][]int, path func(part int) string)
 		if err := cmp.Or(w.WriteAll(lines), os.WriteFile(path(i), text.Bytes(), 0o644)); err != nil {
 			return err
 		}
-		got, _, err := shared.ReadExamples(path(i), "")
+		got, _, err := shared.ReadExamples(path(i), SiteOptions{AcceptLoss: true})
 		if err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ func cellsAt(row []string, columns []int) []string {
 // finds the rows by their features, because loading may have left out some.
 func (s *Set) trainingRows(from Source) (rows [][]string, separator rune, err error) {
 	dim := s.Train.Dim
-	r, err := s.Schema.eachRow(&from, func(r *Reader, row Row, x []float32) error {
+	r, err := s.Schema.eachRow(&from, true, func(r *Reader, row Row, x []float32) error {
 		if k := len(rows); k < s.Train.N && row.Missing == "" && row.Class >= 0 && s.Schema.label(row) == s.Train.Y[k] && slices.Equal(x, s.Train.X[k*dim:(k+1)*dim]) {
 			rows = append(rows, slices.Clone(r.last))
 		}
@@ -98,8 +99,8 @@ func (s *Set) trainingRows(from Source) (rows [][]string, separator rune, err er
 	if len(rows) < s.Train.N {
 		return nil, 0, fmt.Errorf("training example %d is no row of %s as it stands: split a regular file, for a job that does not alter its data", len(rows), from.Path)
 	}
-	if separator = ','; r.separator != 0 && r.separator != ',' {
-		separator = ';'
+	if separator = cmp.Or(r.separator, ','); !strings.ContainsRune(commonSeparators, separator) {
+		separator = '\t' // It is detected, and suggests no decimal mark.
 	}
 	return rows, separator, nil
 }

@@ -68,7 +68,11 @@ type Reader struct {
 	features  []feature
 	enc       *encoder
 	keepEmpty bool
-	constants *constantWatch // constants is nil unless a site reads its file.
+	from      *Source // from has the settings of the file.
+	isCSV     bool
+	again     func() (*Reader, error) // again reads the file from its start. It is nil for a stream.
+	judge     *notationJudge          // judge is nil unless the input is a data frame.
+	constants *constantWatch          // constants is nil unless a site reads its file.
 
 	last      []string        // last holds the cells of the latest row of a data frame, where they stood in training.
 	separator rune            // separator is 0 unless the input is a data frame of cells.
@@ -79,13 +83,12 @@ type Reader struct {
 // format. The input may be compressed, a workbook with one sheet, or an [os.File] of a folder of parts. separator is as
 // in [Source]. A record whose cells are all empty is a row, so that predictions stay beside their rows.
 func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
-	return printable(s.newReader(r, separator, sheetChoice{}, true))
+	return s.NewReaderWith(r, FileOptions{Separator: separator})
 }
 
-// NewSheetReader is like [Schema.NewReader], but reads the named sheet of a workbook. Errors call the name by the flag
-// that sets it.
-func (s *Schema) NewSheetReader(r io.Reader, separator, sheet, flag string) (*Reader, error) {
-	return printable(s.newReader(r, separator, sheetChoice{name: sheet, setting: flag}, true))
+// NewReaderWith is like [Schema.NewReader], with all settings of the file.
+func (s *Schema) NewReaderWith(r io.Reader, o FileOptions) (*Reader, error) {
+	return printable(s.newReader(r, o.source(predictSettings), true))
 }
 
 func printable(out *Reader, err error) (*Reader, error) {
@@ -95,10 +98,17 @@ func printable(out *Reader, err error) (*Reader, error) {
 	return out, nil
 }
 
-// newReader returns a reader that skips rows without any value, as training does, unless keepEmpty is set.
-func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, keepEmpty bool) (*Reader, error) {
-	out := &Reader{features: s.features(), keepEmpty: keepEmpty}
-	source := &Source{Separator: separator, Rules: s.Rules(), Label: "first"}
+// newReader returns a reader that skips rows without any value, as training does, unless keepEmpty is set. from has the
+// settings of the file. It has exceptions only if the file is a stored job's own, whose digest must not change.
+func (s *Schema) newReader(r io.Reader, from *Source, keepEmpty bool) (*Reader, error) {
+	out := &Reader{features: s.features(), keepEmpty: keepEmpty, from: from}
+	if again := rewinder(r); again != nil {
+		out.again = func() (*Reader, error) { return s.newReader(again(), from, keepEmpty) }
+	}
+	source := &Source{Separator: from.Separator, Encoding: from.Encoding, names: from.settings(), Rules: s.Rules(), Label: "first"}
+	source.Rules.IgnoresDeclarations, source.Rules.MixesEncodings = from.Rules.IgnoresDeclarations, from.Rules.MixesEncodings
+	source.Rules.AnySparseJSON = true // Only the model's columns take memory.
+	sheet := from.sheet()
 	if f, ok := r.(*os.File); ok && s.Format == "csv" && sheet.name == "" && isFolder(f.Name()) {
 		data, err := source.openFolder(f.Name())
 		if err != nil {
@@ -114,7 +124,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 	out.buffer = bufio.NewReaderSize(g, headBytes)
 	if s.Format == "csv" && startsWorkbook(out.buffer) {
 		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
-		data, err := sheet.convert(out.buffer, s.Rules())
+		data, err := sheet.convert(out.buffer, source.Rules)
 		if err != nil {
 			return nil, err
 		}
@@ -139,7 +149,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 		out.buffer, out.Notes = nil, t.top.notes
 		return out, out.rows(s, t)
 	}
-	clean, err := newText(out.buffer)
+	clean, err := newText(out.buffer, from.encoding())
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +168,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, kee
 	if err := notATable(head); err != nil {
 		return nil, err
 	}
-	return out, out.openCSV(s, g, clean, separator)
+	return out, out.openCSV(s, g)
 }
 
 // Next overwrites x, of [Schema.Dim] elements, with the next example as the
@@ -206,8 +216,8 @@ func (r *Reader) Warnings() (warnings []string) {
 func (r *Reader) missingPercentSigns() (warnings []string) {
 	for i, seen := range r.enc.columns {
 		if seen.withoutPercent > 0 {
-			warnings = append(warnings, Printable(fmt.Sprintf("%s: %d cells lack the %% that training had, so 0.5 is read "+
-				"as 0.5%%: if they are fractions, multiply them by 100", r.enc.schema.Columns[i].title(), seen.withoutPercent)))
+			warnings = append(warnings, Printable(fmt.Sprintf("%s: %d cells lack the %% that training had, so 2 is read "+
+				"as 2%%: if they are fractions, multiply them by 100", r.enc.schema.Columns[i].title(), seen.withoutPercent)))
 		}
 	}
 	return warnings
@@ -216,6 +226,11 @@ func (r *Reader) missingPercentSigns() (warnings []string) {
 // cells encodes a row whose cells stand where they did in training.
 func (r *Reader) cells(s *Schema, row []string, line int, x []float32) (Row, error) {
 	r.last = row
+	if r.judge != nil {
+		if err := r.judge.settle(row, line); err != nil || r.judge.onlyLooks {
+			return Row{}, err
+		}
+	}
 	at, err := r.enc.encode(row, x)
 	if err != nil {
 		return Row{}, fmt.Errorf("line %d, %w", line, err)
@@ -248,17 +263,17 @@ func (r *Reader) whole(s *Schema, source *Source, data *dataFile) error {
 	if err != nil {
 		return err
 	}
-	r.buffer = nil
+	r.buffer, r.isCSV = nil, data.format == formatCSV
 	return r.below(s, t)
 }
 
 // openCSV prepares r to read the rows of a CSV file.
-func (r *Reader) openCSV(s *Schema, g *guard, text *textReader, separator string) error {
-	t, err := newRows(r.buffer, csvOptions{separator: separator, rules: s.Rules()})
+func (r *Reader) openCSV(s *Schema, g *guard) error {
+	t, err := newRows(r.buffer, csvOptions{separator: r.from.Separator, rules: s.Rules()})
 	if err != nil {
 		return err
 	}
-	t.guard, t.text = g, text
+	t.guard, r.isCSV = g, true
 	return r.below(s, t)
 }
 
@@ -275,8 +290,8 @@ func (r *Reader) below(s *Schema, t *rowReader) error {
 // rows reads rows of cells, of which the first may have the names.
 func (r *Reader) rows(s *Schema, t *rowReader) error {
 	plain := numerals{comma: t.separator != ','}
-	r.enc, r.separator = s.encoder(plain), t.separator
-	t.keepEmpty = r.keepEmpty
+	r.enc, r.separator = s.encoder(plain, r.from.Rules), t.separator
+	t.keepEmpty, t.narrows = r.keepEmpty, r.narrows(s)
 	first, err := t.next()
 	if err == io.EOF {
 		r.next = func([]float32) (Row, error) { return Row{}, io.EOF }
@@ -305,7 +320,13 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 			}
 		}
 	}
-	cells, columns := make([]string, s.Cells), s.valueColumns()
+	for _, c := range append([]Column{s.Label}, s.Columns...) {
+		if err := checkComputed(t.uncomputed, from[c.At], t.line, c.title()); err != nil {
+			return err
+		}
+	}
+	cells, columns, unused := make([]string, s.Cells), s.valueColumns(), s.unusedColumns(from, len(first))
+	stored := r.startJudging(s, len(unused))
 	r.next = func(x []float32) (Row, error) {
 		row := first
 		if header || row == nil {
@@ -317,8 +338,13 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 			return Row{}, fmt.Errorf(reorderedHeader, t.header.reordered)
 		}
 		for _, c := range columns {
-			if from[c.At] >= 0 && t.spell(row, from[c.At]) {
+			if stored[c.At] = from[c.At] >= 0 && t.spell(row, from[c.At]); stored[c.At] {
 				row[from[c.At]] = c.inNotation(row[from[c.At]])
+			}
+		}
+		for i, k := range unused {
+			if r.judge != nil && k < len(row) && !isStored(t.numbers, k) {
+				r.judge.seeUnused(i, row[k])
 			}
 		}
 		for i, k := range from {
@@ -334,6 +360,25 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 		r.prependEmpty(s, t.emptyAbove)
 	}
 	return nil
+}
+
+// narrows reports whether numbers are written in ASCII before they are matched with the words of s.
+func (r *Reader) narrows(s *Schema) bool {
+	return !s.Rules().WideNumbersArePlain && !r.from.Rules.WideNumbersArePlain
+}
+
+// unusedColumns returns the places of a file's columns that the model does not read. from is as [Schema.places] returns it.
+func (s *Schema) unusedColumns(from []int, width int) (unused []int) {
+	used := map[int]bool{from[s.Label.At]: true}
+	for i := range s.Columns {
+		used[from[s.Columns[i].At]] = true
+	}
+	for k := range width {
+		if !used[k] {
+			unused = append(unused, k)
+		}
+	}
+	return unused
 }
 
 // prependEmpty makes the reader return n rows without values before its other rows.
@@ -437,9 +482,10 @@ func findName(names []string, name string) int {
 
 // objects reads JSON objects with the columns' names, one for each row.
 func (r *Reader) objects(s *Schema, g *guard) {
-	r.enc, r.keys = s.encoder(numerals{}), map[string]bool{}
+	r.enc, r.keys = s.encoder(numerals{}, r.from.Rules), map[string]bool{}
 	rows, cells := newObjects(r.buffer, g), make([]string, s.Cells)
-	columns := append([]Column{s.Label}, s.Columns...)
+	columns, stored := append([]Column{s.Label}, s.Columns...), r.startJudging(s, 0)
+	narrows := r.narrows(s)
 	r.next = func(x []float32) (Row, error) {
 		var object map[string]any
 		if err := rows.next(&object); err != nil {
@@ -458,10 +504,13 @@ func (r *Reader) objects(s *Schema, g *guard) {
 				r.keys[c.key()] = true
 			}
 			cell := jsonCell(value)
+			if narrows {
+				cell = narrowNumber(cell)
+			}
 			if cell == nestedCell {
 				return Row{}, fmt.Errorf("row %d: %q is a list or an object: want a number or a word", rows.n, c.key())
 			}
-			if _, ok := value.(json.Number); ok {
+			if _, stored[c.At] = value.(json.Number); stored[c.At] {
 				cell = c.inNotation(cell)
 			}
 			cells[c.At] = cell
@@ -490,7 +539,7 @@ func (c *Column) key() string {
 // sparse reads libsvm.
 func (r *Reader) sparse(s *Schema) {
 	lines := newSparse(r.buffer, s.Weighted)
-	r.enc = s.encoder(numerals{})
+	r.enc = s.encoder(numerals{}, r.from.Rules)
 	base := 1
 	if s.ZeroBased {
 		base = 0

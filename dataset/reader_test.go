@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"golang.org/x/text/encoding/charmap"
 )
 
 // people is a data frame with all that one has: words, gaps, an index, a column to
@@ -62,7 +60,6 @@ func TestReaderSeesWhatTrainingSaw(t *testing.T) {
 		text   string
 	}{
 		{"thousands, units and words in two spellings", Source{Name: "csv"}, money},
-		{"Windows-1252", Source{Name: "csv"}, encoded(charmap.Windows1252, strings.ReplaceAll(money, "Ko\u0308ln", "Köln"))},
 		{"times in milliseconds", Source{Name: "csv"}, times},
 		{"libsvm with weights", Source{Name: "libsvm"}, weights},
 		{"JSON", Source{Name: "csv", Decimal: DecimalComma}, objects},

@@ -61,7 +61,7 @@ func TestIndexIsNoFeature(t *testing.T) {
 		{"in each part", parts(",age,pay,c\n", ",age,pay,c\n", indexed(func(i int) int { return i * 7 % 30 })), 2},
 		{"without a header", table(60, "", indexed(shuffled)), 2},
 		{"stored by Arrow", table(60, "age,pay,c,__index_level_0__\n", func(i int) string { return fmt.Sprintf("%s,%d", shop(i), shuffled(i)) }), 2},
-		{"with a name", table(60, "id,age,pay,c\n", indexed(shuffled)), 3},
+		{"with a name", table(60, "row,age,pay,c\n", indexed(shuffled)), 3},
 		{"not distinct", table(60, ",age,pay,c\n", indexed(func(i int) int { return i * 7 % 11 })), 3},
 		{"a feature without a header", table(60, "", indexed(func(i int) int { return i * 7919 % 10007 })), 3},
 	} {
@@ -224,9 +224,9 @@ func TestPredictionReadsCellsAsTrainingDid(t *testing.T) {
 		schema     *Schema
 		text, want string
 	}{
-		{dayFirst, "day,n\n04/25/2024,0\n", "has another order of day and month"},
+		{dayFirst, "day,n\n25/04/2024,0\n04/25/2024,0\n", `the file has both "25/04/2024" and "04/25/2024"`},
 		{iso, "day,n\n01/02/2024,0\n", "may be 1 February 2024 or 2 January 2024"},
-		{iso, "day,n\n2024-01-01,\"1,000.5\"\n", "has a unit or separators that the training data did not have"},
+		{iso, "day,n\n2024-01-01,12 kg\n", "has a unit or separators that the training data did not have"},
 		{iso, `{"day": "2024-01-01", "n": -Infinity}`, "is infinite"},
 		{iso, `{"day": 1706745600000, "n": 0}`, `date_format="iso"`},
 	} {
@@ -262,8 +262,8 @@ func TestBooleans(t *testing.T) {
 }
 
 func TestWarningOfUnknownWords(t *testing.T) {
-	r, _ := readToEnd(schemaOf(t, table(60, "town,plan,c\n", towns), Source{}), "town,plan\nASH,basic\nBIRCH,gold\nAsh,plus\n")
-	want := `column "town": 2 of 3 cells are words that training did not have, such as "ASH"; it had Ash, Birch, Cedar`
+	r, _ := readToEnd(schemaOf(t, table(60, "town,plan,c\n", towns), Source{}), "town,plan\nElm,basic\nOak,gold\nAsh,plus\n")
+	want := `column "town": 2 of 3 cells are words that training did not have, such as "Elm"; it had Ash, Birch, Cedar`
 	if got := r.Warnings(); !slices.Equal(got, []string{want}) {
 		t.Errorf("got %q, want %q", got, want)
 	}

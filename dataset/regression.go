@@ -110,7 +110,11 @@ func (s *Source) decideLabel(v *survey, read *verdict) (classes []string, err er
 	amounts := v.numbersOrWords(v.label, true)
 	tooMany := errors.Is(err, errContinuous) || errors.Is(err, errManyWords)
 	continuous := tooMany && amounts.kind == number && !v.rules.RegressionIfNamed
-	detected := s.SchemaFile == "" && (continuous || s.needsClasses() == "" && v.hasWholeAmounts(&amounts))
+	open := s.SchemaFile == "" && s.needsClasses() == "" // Nothing but the rows decides.
+	detected := s.SchemaFile == "" && continuous || open && v.hasWholeAmounts(&amounts)
+	if open && !s.Regression && !detected && err == nil {
+		return classes, s.checkClasses(v, &amounts)
+	}
 	if !s.Regression && !detected || amounts.kind == missing {
 		return classes, err
 	}

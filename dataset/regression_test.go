@@ -56,11 +56,11 @@ func TestSiteOfRegressionChecksUnits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, notes, err := schema.ReadExamples(siteFile(t, "area;price\n50;100,5\n50;100,5\n"), "")
+	d, notes, err := schema.ReadExamples(siteFile(t, "area;price\n50;100,5\n50;100,5\n"), SiteOptions{})
 	if err != nil || len(notes) > 0 || d.Number(0) != -1 || d.X[0] != -1 {
 		t.Errorf("got %+v, %q, %v", d, notes, err)
 	}
-	_, notes, err = schema.ReadExamples(siteFile(t, "area,price\n900,20000\n90,ask\n"), "")
+	_, notes, err = schema.ReadExamples(siteFile(t, "area,price\n900,20000\n90,ask\n"), SiteOptions{})
 	for _, want := range []string{`"area": the median is 900, far outside the schema's range of 50 to 150`, `"price": the median is 20000`, `"ask", which is not a number`} {
 		if !strings.Contains(fmt.Sprint(notes), want) {
 			t.Errorf("got %q, %v, want %s", notes, err, want)

@@ -28,8 +28,10 @@ type Schema struct {
 	// Reading is the version of the rules that the data frame was read by, or 0 for versions up to 3. It is no part of the
 	// data's digest.
 	Reading int `json:"reading,omitempty"`
-	Height  int `json:"height,omitempty"` // of images
-	Width   int `json:"width,omitempty"`
+	// Separator is that of the CSV file which the schema was derived from, if that is known. It is no part of the digest.
+	Separator string `json:"separator,omitempty"`
+	Height    int    `json:"height,omitempty"` // of images
+	Width     int    `json:"width,omitempty"`
 	// Standardized says that numeric columns are scaled by their Center and Scale, and not by their range.
 	Standardized bool `json:"standardized,omitempty"`
 	// Regression says that the label is a number, which is scaled by its Center and Scale. There are no Classes then.
@@ -53,6 +55,8 @@ type Column struct {
 	Features int `json:"features,omitempty"`
 	// Base is subtracted from each number before it is converted to float32.
 	Base float64 `json:"base,omitempty"`
+	// Alike says that words that differ only in capitals, width, spaces or a last point are one word.
+	Alike bool `json:"alike,omitempty"`
 	// Written says how the numbers were written. It is no part of the data's digest.
 	Written *Notation `json:"written,omitempty"`
 }
@@ -203,34 +207,36 @@ type encoder struct {
 	columns  []columnEncoder
 	label    numerals
 	numbered bool // all classes are numbers
-	classes  spellings
+	classes  *spellings
 	unknown  int // words that training did not have
 	// unknownIsMissing makes such a word a missing cell. Otherwise it matches none of its column's words.
 	unknownIsMissing bool
+	// acceptsLoss treats a word as unknown even if it may be another spelling of a known one.
+	acceptsLoss bool
 	// numbers is as in [rowReader], for the row that is being encoded.
 	numbers []float64
 }
 
 type columnEncoder struct {
 	numerals numerals
-	levels   spellings // nil for numbers
-	words    int       // The cells of a column of words that were not missing.
-	unknown  int       // Those of them that training did not have.
-	example  string    // The first of those.
-	missing  int       // The cells that were missing, or counted as missing.
+	levels   *spellings // nil for numbers
+	words    int        // The cells of a column of words that were not missing.
+	unknown  int        // Those of them that training did not have.
+	example  string     // The first of those.
+	missing  int        // The cells that were missing, or counted as missing.
 
 	withoutPercent int // The numbers that lack the percent sign which they had in training.
 }
 
 // encoder returns one for a data frame in which plain reads what is not written in a
 // notation of its own.
-func (s *Schema) encoder(plain numerals) *encoder {
-	e := &encoder{schema: s, columns: make([]columnEncoder, len(s.Columns)), label: s.Label.numerals(plain), numbered: true, classes: index(s.Classes)}
+func (s *Schema) encoder(plain numerals, rules reading.Rules) *encoder {
+	e := &encoder{schema: s, columns: make([]columnEncoder, len(s.Columns)), label: s.Label.numerals(plain), numbered: true, classes: index(s.Classes, s.Label.Alike, rules)}
 	for i := range s.Columns {
 		c := &s.Columns[i]
 		e.columns[i].numerals = c.numerals(plain)
 		if c.Levels != nil {
-			e.columns[i].levels = index(c.Levels)
+			e.columns[i].levels = index(c.Levels, c.Alike, rules)
 		}
 	}
 	for _, c := range s.Classes {
@@ -238,38 +244,6 @@ func (s *Schema) encoder(plain numerals) *encoder {
 		e.numbered = e.numbered && ok
 	}
 	return e
-}
-
-// spellings finds words by how they are written or, failing that, by how they look.
-type spellings map[string]int
-
-func index(words []string) spellings {
-	s := make(spellings, len(words))
-	for i, w := range words {
-		s[fold(w)] = i
-		if truth, ok := boolean(w); ok {
-			s[truth] = i
-		}
-	}
-	for i, w := range words { // models of earlier releases may have both
-		s[w] = i
-	}
-	return s
-}
-
-func (s spellings) has(word string) bool {
-	_, ok := s[word]
-	return ok
-}
-
-func (s spellings) find(word string) (i int, ok bool) {
-	if i, ok = s[word]; !ok {
-		if truth, is := boolean(word); is {
-			word = truth
-		}
-		i, ok = s[fold(word)]
-	}
-	return i, ok
 }
 
 func (c *Column) numerals(plain numerals) numerals {
@@ -297,12 +271,16 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 			}
 			continue
 		}
-		if col.levels != nil && (!isMissing(cell) || col.levels.has(cell)) { // In a column of text, NA may be a word.
+		if col.levels != nil && !col.levels.lacks(cell) {
 			clear(to)
 			col.words++
 			if k, ok := col.levels.find(cell); ok {
 				to[k] = 1
 				continue
+			}
+			if word := col.levels.mayBe(cell); word != "" && !e.acceptsLoss {
+				return missingAt, fmt.Errorf("%s: %.40q looks like %.40q, and may be another word: "+
+					"write it like that if it means the same, and otherwise give it a name of its own", c.title(), cell, word)
 			}
 			e.unknown++
 			col.unknown++
@@ -353,7 +331,7 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 
 // class returns the class of a label; ok is false for one that is not known.
 func (e *encoder) class(cell string) (c int32, ok bool) {
-	i, ok := e.classes[cell] // In a column of text, 01 and 1 are two classes.
+	i, ok := e.classes.written[cell] // In a column of text, 01 and 1 are two classes.
 	if !ok {
 		i, ok = e.classes.find(e.label.label(cell))
 	}

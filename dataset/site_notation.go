@@ -7,13 +7,14 @@ import (
 )
 
 // withNotationOf returns a copy of s that reads dates and numbers as the data frame in a file writes them, wherever that data frame
-// proves its notation. A federated site's spreadsheet may be set to another country than the one that the schema came
-// from. If the data frame cannot be surveyed, s stays as it is, and reading the rows reports the cause.
+// proves its notation. It serves the own file of a stored job with [reading.Rules.TrustsSchemaNotation].
+// If the data frame cannot be surveyed, s stays as it is, and reading the rows reports the cause.
 func (s *Schema) withNotationOf(file *Source) (_ *Schema, notes []string) {
 	if info, err := os.Stat(file.Path); s.Format != "csv" || err != nil || !info.Mode().IsRegular() && !info.IsDir() {
 		return s, nil // A pipe can be read only once.
 	}
-	source := &Source{Name: file.Name, Path: file.Path, Separator: file.Separator, Sheet: file.Sheet, Rules: s.Rules()}
+	source := &Source{Name: file.Name, Path: file.Path, Separator: file.Separator, Sheet: file.Sheet, Encoding: file.Encoding, Rules: s.Rules()}
+	source.Rules.IgnoresDeclarations, source.Rules.MixesEncodings = true, true
 	data, err := source.openPath()
 	if err != nil {
 		return s, nil

@@ -37,6 +37,8 @@ type columnCounts struct {
 	Values int    `json:"values"`          // The cells that are not missing.
 	Empty  bool   `json:"empty,omitempty"` // The file has no value in the column, so the schema lacks it.
 	Text   bool   `json:"text,omitempty"`  // The column is declared as words, by the file or by data.words.
+	// Declared says that data.words names the column.
+	Declared bool `json:"declared,omitempty"`
 	// Constant is the only value of a numeric column. The schema has it rounded to a float32.
 	Constant *float64 `json:"constant,omitempty"`
 	// Marks is empty unless the column's numbers have points or commas.
@@ -80,8 +82,8 @@ func (s Source) SiteSchema() (*SiteSchema, *Summary, error) {
 // columnCounts returns what the first pass knows of the counts of column i.
 func (v *survey) columnCounts(i int, read *verdict) columnCounts {
 	c := &v.columns[i]
-	out := columnCounts{Name: c.name, At: i, Empty: read.kind == missing, Text: c.text != notText && read.kind == word}
-	if read.kind != number {
+	out := columnCounts{Name: c.name, At: i, Empty: read.kind == missing, Text: c.text != notText && read.kind == word, Declared: c.text == declaredText}
+	if read.kind != number || read.codes != nil {
 		return out
 	}
 	if r := read.valueRange; r.lo == r.hi {

@@ -21,11 +21,11 @@ func TestDeclaredWords(t *testing.T) {
 		!slices.Equal(schema.Classes, []string{"01", "1"}) || sum.Columns[1].Missing != 1 {
 		t.Errorf("got %v and %s", schema.FeatureNames(), sum.Line())
 	}
-	d, _, err := schema.ReadExamples(siteFile(t, text), MissingDrop)
+	d, _, err := schema.ReadExamples(siteFile(t, text), SiteOptions{Missing: MissingDrop})
 	if want := []float32{1, 0, 0, 1, 1, 0, 0, 1, 1, 0, 0, 1}; err != nil || !slices.Equal(d.X, want) || !slices.Equal(d.Y, []int32{0, 1}) {
 		t.Errorf("got %+v, %v, want %v", d, err, want)
 	}
-	if sum, _ := described(t, text, Source{Missing: MissingMean}); !strings.Contains(sum.Line(), `"01067" looks like a code`) {
+	if sum, _ := described(t, text, Source{Missing: MissingMean, Rules: reading.Stored(7)}); !strings.Contains(sum.Line(), `"01067" looks like a code`) {
 		t.Errorf("no note about the postcodes: %s", sum.Line())
 	}
 	if _, err := described(t, text, Source{Words: []string{"postcode"}}); err == nil || !strings.Contains(err.Error(), `data.words: "postcode" matches no column`) {
@@ -49,7 +49,7 @@ func TestSiteFileIsReadTolerantly(t *testing.T) {
 		t.Fatal(err)
 	}
 	const plain = "weight,born,outcome\n1400,2003-02-01,ill\n70.5,2004-12-25,well\n"
-	want, notes, err := schema.ReadExamples(siteFile(t, plain), "")
+	want, notes, err := schema.ReadExamples(siteFile(t, plain), SiteOptions{})
 	if err != nil || len(notes) > 0 {
 		t.Fatal(err, notes)
 	}
@@ -59,18 +59,18 @@ func TestSiteFileIsReadTolerantly(t *testing.T) {
 		`{"Weight":1400,"BORN":"01/02/2003","outcome":"ill"} {"Weight":70.5,"BORN":"25/12/2004","outcome":"well"}`,
 		utf16(t, plain),
 	} {
-		if got, _, err := schema.ReadExamples(siteFile(t, text), ""); err != nil || !slices.Equal(got.X, want.X) || !slices.Equal(got.Y, want.Y) {
+		if got, _, err := schema.ReadExamples(siteFile(t, text), SiteOptions{}); err != nil || !slices.Equal(got.X, want.X) || !slices.Equal(got.Y, want.Y) {
 			t.Errorf("%q: got %+v, %v, want %v", text, got, err, want.X)
 		}
 	}
-	if _, _, err := schema.ReadExamples(siteFile(t, "weight,born,outcome\n70,01/02/2003,ill\n"), ""); err == nil || !strings.Contains(err.Error(), "1 February 2003 or 2 January") {
+	if _, _, err := schema.ReadExamples(siteFile(t, "weight,born,outcome\n70,01/02/2003,ill\n"), SiteOptions{}); err == nil || !strings.Contains(err.Error(), "1 February 2003 or 2 January") {
 		t.Errorf("an ambiguous date: %v", err)
 	}
 	for text, want := range map[string]string{
 		"70000,2003-02-01,ill\n": `"weight": the median is 70000, far outside the schema's range of 0 to 2000`,
 		"1,2003-02-01,ill\n2,2003-02-01,ill\n-99999,2003-02-01,ill\n": "the smallest value is -99999",
 	} {
-		if _, notes, err := schema.ReadExamples(siteFile(t, "weight,born,outcome\n"+text), ""); err != nil || len(notes) != 1 || !strings.Contains(notes[0], want) {
+		if _, notes, err := schema.ReadExamples(siteFile(t, "weight,born,outcome\n"+text), SiteOptions{}); err != nil || len(notes) != 1 || !strings.Contains(notes[0], want) {
 			t.Errorf("got %q, %v, want %q", notes, err, want)
 		}
 	}

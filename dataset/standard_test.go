@@ -112,7 +112,7 @@ func TestTitleAndUnitsWithUnnamedIndex(t *testing.T) {
 			t.Errorf("%q is read as %s", head, got.Summary.Line())
 		}
 	}
-	if got := loadText(t, ",body,body,result\nid,m,h,kind\n"+rows, Source{}); got.Summary.Label != "kind" {
+	if got := loadText(t, ",body,body,result\nrow,m,h,kind\n"+rows, Source{}); got.Summary.Label != "kind" {
 		t.Errorf("below the names of groups: %s", got.Summary.Line())
 	}
 }

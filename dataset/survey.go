@@ -37,7 +37,8 @@ type survey struct {
 	nothing   bool     // the row that is being noted is one of them
 	notes     []string // what of the text is no row, or was converted
 
-	firstNumbers []float64 // The stored numbers of the first line, as in [rowReader].
+	uncomputed   map[int]SheetCell // As in [Declarations].
+	firstNumbers []float64         // The stored numbers of the first line, as in [rowReader].
 
 	rules      reading.Rules
 	unlabelled bool // The label is not from the file.
@@ -73,14 +74,16 @@ type column struct {
 	text                    textSource
 	hasPoints               bool // Numbers between commas have decimal points. It is set only for a site's part.
 	storedIndex             bool // The file declares the column as the index of a data frame.
+	amounts, alike          bool // data.numbers and data.alike name the column.
 	valueRange
 	spelling
 }
 
 // valueRange is the range of the numbers of a column.
 type valueRange struct {
-	lo, hi float64
-	coarse bool // Some of them have more digits than a float32.
+	lo, hi    float64
+	coarse    bool // Some of them have more digits than a float32.
+	fractions bool // Some of them are not whole.
 }
 
 func emptyRange() valueRange { return valueRange{lo: math.Inf(1), hi: math.Inf(-1)} }
@@ -160,7 +163,8 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 	if r.header != nil {
 		v.repeats = r.header.repeats
 	}
-	v.blank, v.notes = r.blank, r.notes()
+	v.uncomputed = r.uncomputed
+	v.blank, v.notes = r.blank, r.top.notes
 	if v.header = r.named || header || words == nil && v.isHeader(labelName); !v.header {
 		if class := v.first[v.label]; !v.rules.PlainHeaders && v.repeats == 0 && v.startsWithNewClass() {
 			v.notes = append(v.notes, fmt.Sprintf("line %d is read as the only example of the class %q: if it is a header, name the label with data.label", v.firstLine, class))
@@ -368,7 +372,11 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		l.mixed = l.mixed || l.written != cell
 		return x, kind
 	}
-	if len(c.levels) >= c.max || len(cell) > maxWord {
+	most := c.max
+	if c.words > 0 && !v.rules.SpellingsApart {
+		most *= spellingsPerWord
+	}
+	if len(c.levels) >= most || len(cell) > maxWord {
 		c.levels, c.longText = nil, len(cell) > maxWord
 		return x, kind
 	}
@@ -415,6 +423,7 @@ func (c *column) noteWord(cell string, line int, plain *numerals) {
 func (c *valueRange) spread(x float64) {
 	c.lo, c.hi = min(c.lo, x), max(c.hi, x)
 	c.coarse = c.coarse || float64(float32(x)) != x
+	c.fractions = c.fractions || x != math.Trunc(x)
 }
 
 // unique makes the second of two equal names "name.1", and so on.

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -22,7 +23,6 @@ type rowReader struct {
 	read       func() (row []string, line int, err error)
 	splitAtCR  func() bool // It is [csvRecords.splitAtCR], or nil.
 	guard      *guard
-	text       *textReader
 	separator  rune
 	top        top
 	width      int  // cells of a row, from the first one
@@ -35,10 +35,12 @@ type rowReader struct {
 	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. In Parquet, the text of such a
 	// cell is empty until spell writes it. It is nil for formats of text.
 	numbers      []float64
-	types        []ColumnType // The types that the file declares. It is nil for formats of text.
-	part         int          // The index of the folder's part that the last row came from.
+	types        []ColumnType      // The types that the file declares. It is nil for formats of text.
+	uncomputed   map[int]SheetCell // As in [Declarations].
+	part         int               // The index of the folder's part that the last row came from.
 	file, closer io.Closer
 
+	narrows    bool // Numbers are written in ASCII.
 	keepEmpty  bool // A record whose cells are all empty is a row.
 	emptyAbove int  // The number of such records above the first row. They are rows unless that is a header.
 }
@@ -89,19 +91,19 @@ func (g *guard) Read(p []byte) (int, error) {
 }
 
 // openText returns the text of a file, with its beginning in the buffer.
-func openText(f io.Reader) (*bufio.Reader, *guard, *textReader, error) {
+func openText(f io.Reader, e encodingChoice) (*bufio.Reader, *guard, error) {
 	g := &guard{r: f, left: maxRecord}
 	br := bufio.NewReaderSize(g, headBytes)
 	if _, err := br.Peek(headBytes); err != nil && err != io.EOF {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
-	text, err := newText(br)
+	text, err := newText(br, e)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	br = bufio.NewReaderSize(text, headBytes)
 	_, _ = br.Peek(headBytes) // an error comes again with the first row
-	return br, g, text, nil
+	return br, g, nil
 }
 
 // csvOptions say how newRows reads a text.
@@ -250,7 +252,7 @@ func (t *rowReader) next() ([]string, error) {
 		if err == io.EOF {
 			return nil, err
 		}
-		if err != nil && (t.named || t.closer != nil) { // These formats have no lines, and their errors say where they are.
+		if err != nil && (t.named || t.closer != nil || errors.Is(err, ErrEncoding)) { // These errors say where they are.
 			return nil, err
 		}
 		if err != nil {
@@ -265,7 +267,9 @@ func (t *rowReader) next() ([]string, error) {
 			if cell == "" {
 				continue
 			}
-			row[i] = strings.TrimSpace(cell)
+			if row[i] = strings.TrimSpace(cell); t.narrows {
+				row[i] = narrowNumber(row[i])
+			}
 			some = some || row[i] != ""
 		}
 		if !some && t.keepEmpty && (len(row) > 1 || t.width == 1) {
@@ -306,13 +310,4 @@ func openQuote(row []string) string {
 		return ": a cell continues in the next lines; is a quote left open?"
 	}
 	return ""
-}
-
-// notes say what of the text so far was no row, or had to be converted.
-func (t *rowReader) notes() []string {
-	notes := t.top.notes
-	if t.text != nil && t.text.latin > 0 {
-		notes = append(notes, fmt.Sprintf("%d characters are of Windows-1252, not UTF-8", t.text.latin))
-	}
-	return notes
 }

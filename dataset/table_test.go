@@ -148,7 +148,7 @@ func TestBrokenText(t *testing.T) {
 		{Source{Name: "libsvm"}, "0.5 1:1\n", `line 1: the label "0.5" is not a whole number: it looks continuous`},
 		{Source{Name: "libsvm"}, "1:1\n", "line 1 has no label"},
 		{Source{Name: "libsvm"}, "1:1 2:1\n2:3 4:1\n", "line 1 has no label"},
-		{Source{Name: "csv"}, "name,c\n" + strings.Repeat("x\x81y,a\nz,b\n", 9), `name: byte 0x81 in line 2 fits no encoding: save the file as UTF-8`},
+		{Source{Name: "csv", Encoding: "windows-1252"}, "name,c\n" + strings.Repeat("x\x81y,a\nz,b\n", 9), `name: line 2 has bytes that are no characters in windows-1252`},
 		{Source{Name: "libsvm", ZeroBased: "false"}, "1 0:1\n0 1:1", `line 1: index 0, but indexes count from 1 here (data.zero_based)`},
 		{Source{Name: "libsvm"}, "1 1:1\n1 2:1 1:3 2:1\n", `line 2: index 2 occurs twice`},
 		{Source{Name: "libsvm"}, "1 99999999999999999999:1\n", "want index:value with an index up to 1048576"},

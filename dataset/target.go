@@ -47,6 +47,13 @@ func (s *Source) addTarget(set *Set, seed uint64) error {
 	return nil
 }
 
+// targetSettings returns the settings of s that also apply to the file s.Target.
+func (s *Source) targetSettings() *Source {
+	names := jobSettings
+	names.sheet = ""
+	return &Source{Separator: s.Separator, Decimal: s.Decimal, Encoding: s.Encoding, Rules: s.Rules, names: names}
+}
+
 // readTarget reads the rows of the target domain, scaled like the training examples. A row without a label has the class -1.
 func (s *Source) readTarget(schema *Schema) (*Examples, error) {
 	f, err := os.Open(s.Target)
@@ -54,7 +61,7 @@ func (s *Source) readTarget(schema *Schema) (*Examples, error) {
 		return nil, errors.Unwrap(err) // The caller names the file.
 	}
 	defer f.Close() // only read
-	r, err := printable(schema.newReader(f, s.Separator, sheetChoice{}, false))
+	r, err := printable(schema.newReader(f, s.targetSettings(), false))
 	if err != nil {
 		return nil, err
 	}

@@ -3,132 +3,108 @@ package dataset
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
-	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// A textReader turns a text as any system writes it into UTF-8 without a byte
-// order mark, in lines that end with a line feed. It knows UTF-16 by its mark;
-// bytes that are not UTF-8 are Windows-1252, one by one, so that a file put
-// together from both is read, too.
-type textReader struct {
-	r     io.Reader
-	macs  bool   // lines end with a carriage return alone
-	held  []byte // the beginning of a character whose rest has not come yet
-	out   []byte // converted, and not yet read
-	err   error  // of r, to be returned after out
-	small [64]byte
+// ErrEncoding is wrapped by the error for a text that is not UTF-8, and has neither a byte order mark of UTF-16 nor a
+// named encoding.
+var ErrEncoding = errors.New("is not UTF-8")
 
-	latin int // characters that were Windows-1252
+// encodingChoice names the encoding of a file.
+type encodingChoice struct {
+	name    string // It is a label of the WHATWG Encoding Standard, or empty for UTF-8.
+	setting string // The advice that sets the name, up to its value. It is empty where there is no setting.
+	mixed   bool   // As in [reading.Rules.MixesEncodings].
 }
 
-// stray is added to a byte that is a character neither of UTF-8 nor of
-// Windows-1252. It is an error only where the text is needed.
-const stray = 0xf700
+// decoder returns the conversion to UTF-8. A byte order mark overrides the named encoding.
+func (e encodingChoice) decoder() (transform.Transformer, error) {
+	if e.mixed && e.name == "" {
+		return transform.Chain(unicode.BOMOverride(transform.Nop), mixedEncodings{}), nil
+	}
+	var named transform.Transformer = transform.Nop
+	if e.name != "" {
+		found, err := htmlindex.Get(e.name)
+		if err != nil {
+			return nil, fmt.Errorf("the encoding %.40q is unknown: want one such as utf-8, or %s", e.name, usualEncodings)
+		}
+		if found != unicode.UTF8 { // Its decoder would replace bad bytes.
+			named = found.NewDecoder()
+		}
+	}
+	return transform.Chain(unicode.BOMOverride(named), encoding.UTF8Validator), nil
+}
+
+const usualEncodings = "windows-1252 for Western Europe, windows-1250 for Central Europe, windows-1251 for Cyrillic, gbk for Chinese or shift_jis for Japanese"
+
+// refusal returns the error for a line with bad bytes.
+func (e encodingChoice) refusal(line int) error {
+	if e.setting == "" {
+		return fmt.Errorf("line %d %w: save the file as UTF-8", line, ErrEncoding)
+	}
+	return byTodaysRules{fmt.Errorf("line %d %w: save the file as UTF-8, or %s%s", line, ErrEncoding, e.setting, usualEncodings)}
+}
+
+// A textReader reads a text as UTF-8 without a byte order mark.
+type textReader struct {
+	r        io.Reader
+	encoding encodingChoice
+	macs     bool // Lines end with a carriage return alone, which becomes a line feed.
+	lines    int  // The lines that have ended so far.
+}
 
 // newText reads a text whose beginning br has.
-func newText(br *bufio.Reader) (*textReader, error) {
-	head, err := br.Peek(1)
-	if err == nil && head[0] >= 0xef { // one that may begin a mark: it has three bytes at most
-		_, _ = br.Peek(3) // an error comes again with the next Read
+func newText(br *bufio.Reader, e encodingChoice) (*textReader, error) {
+	decoder, err := e.decoder()
+	if err != nil {
+		return nil, err
 	}
-	head, _ = br.Peek(br.Buffered())
-	switch {
-	case isUTF16(head):
-		utf16 := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder()
-		return newText(bufio.NewReaderSize(transform.NewReader(br, utf16), headBytes))
-	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
-		_, _ = br.Discard(3)
-		head = head[3:]
+	_, _ = br.Peek(1) // An error comes again with the next Read.
+	raw, _ := br.Peek(br.Buffered())
+	if err := binaryFormat(raw); err != nil {
+		return nil, err
+	}
+	head, _, err := transform.Bytes(decoder, raw)
+	if at := bytes.IndexByte(head, 0); at >= 0 {
+		return nil, fmt.Errorf("has a zero byte in line %d, so it is no text, or UTF-16 without a byte order mark: want CSV in UTF-8", 1+bytes.Count(head[:at], newline))
 	}
 	end := bytes.IndexByte(head, '\r')
-	macs := end >= 0 && end < len(head)-1 && bytes.IndexByte(head, '\n') < 0
-	return &textReader{r: br, macs: macs}, isText(head)
+	t := &textReader{encoding: e, macs: end >= 0 && end < len(head)-1 && !bytes.Contains(head, newline)}
+	const cutOff = 6                               // A byte order mark, and the start of a character at the end of raw, are not in head.
+	if err != nil && len(head)+cutOff < len(raw) { // The rows before that place may be too few to tell the file's form.
+		t.pass(head)
+		return nil, e.refusal(t.lines + 1)
+	}
+	t.r = transform.NewReader(br, decoder)
+	return t, nil
 }
 
-// isUTF16 reports whether a text starts with a byte order mark of UTF-16. The mark of UTF-32 starts like one.
-func isUTF16(head []byte) bool {
-	return bytes.HasPrefix(head, []byte("\xfe\xff")) || bytes.HasPrefix(head, []byte("\xff\xfe")) && !bytes.HasPrefix(head[2:], []byte{0, 0})
-}
-
-// isText says what a file is that is no text.
-func isText(head []byte) error {
-	if err := binaryFormat(head); err != nil {
-		return err
-	}
-	if at := bytes.IndexByte(head, 0); at >= 0 {
-		line := 1 + bytes.Count(head[:at], []byte("\n"))
-		return fmt.Errorf("has a zero byte in line %d, so it is no text, or UTF-16 without a byte order mark: want CSV in UTF-8", line)
-	}
-	return nil
-}
+var newline = []byte("\n")
 
 func (t *textReader) Read(p []byte) (int, error) {
-	for len(t.out) == 0 && t.err == nil {
-		raw := p
-		if len(p) < len(t.small) {
-			raw = t.small[:]
-		}
-		held := copy(raw, t.held)
-		n, err := t.r.Read(raw[held:])
-		b := raw[:held+n]
-		t.err, t.held = err, t.held[:0]
-		if err == nil {
-			whole := len(b) - partial(b)
-			t.held = append(t.held, b[whole:]...)
-			b = b[:whole]
-		}
-		if !t.macs && utf8.Valid(b) {
-			if len(p) >= len(t.small) && len(b) > 0 {
-				return len(b), nil
-			}
-			t.out = append(t.out, b...)
-			continue
-		}
-		t.convert(b)
+	n, err := t.r.Read(p)
+	if t.pass(p[:n]); errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = t.encoding.refusal(t.lines + 1)
 	}
-	if len(t.out) == 0 {
-		return 0, t.err
-	}
-	n := copy(p, t.out)
-	if t.out = t.out[n:]; len(t.out) == 0 {
-		t.out = nil
-	}
-	return n, nil
+	return n, err
 }
 
-// partial is the length of a character at the end of b that is not all there.
-func partial(b []byte) int {
-	for n := 1; n < utf8.UTFMax && n <= len(b); n++ {
-		if c := b[len(b)-n:]; utf8.RuneStart(c[0]) {
-			if utf8.FullRune(c) {
-				return 0
-			}
-			return n
-		}
+// pass converts the line ends in the next piece of the text, and counts them.
+func (t *textReader) pass(piece []byte) {
+	if t.macs {
+		copy(piece, bytes.ReplaceAll(piece, []byte("\r"), newline))
 	}
-	return 0
+	t.lines += bytes.Count(piece, newline)
 }
 
-// convert adds b to out, which is empty.
-func (t *textReader) convert(b []byte) {
-	for len(b) > 0 {
-		r, n := utf8.DecodeRune(b)
-		switch {
-		case r == utf8.RuneError && n == 1:
-			t.latin++
-			if r = charmap.Windows1252.DecodeByte(b[0]); r == utf8.RuneError || r < 0xa0 {
-				r = stray + rune(b[0])
-			}
-		case r == '\r' && t.macs:
-			r = '\n'
-		}
-		t.out = utf8.AppendRune(t.out, r)
-		b = b[n:]
-	}
+// isUTF16 reports whether a text starts with a byte order mark of UTF-16.
+func isUTF16(head []byte) bool {
+	return bytes.HasPrefix(head, []byte("\xfe\xff")) || bytes.HasPrefix(head, []byte("\xff\xfe"))
 }

@@ -58,10 +58,10 @@ func splitWhole(ids []float64, share float64, k rng.Key) *Split {
 
 // rankings turns the examples of a libsvm file into ranking data. The qid of a line is its list and the label is its
 // relevance. The two classes say whether the label is above the file's lowest.
-func rankings(open opener, d *Examples, schema *Schema) error {
+func rankings(open opener, e encodingChoice, d *Examples, schema *Schema) error {
 	list, relevance := Beside{Name: listColumn, Width: 1}, Beside{Name: relevanceColumn, Width: 1}
 	numbers := map[string]float64{}
-	_, err := eachSparse(open, schema.Weighted, func(l *sparseLine) error {
+	_, err := eachSparse(open, e, schema.Weighted, func(l *sparseLine) error {
 		if l.query == "" {
 			return fmt.Errorf("line %d has no qid, which says what list a line belongs to: want lines such as 2 qid:7 1:0.5", l.line)
 		}

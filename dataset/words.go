@@ -1,7 +1,7 @@
 package dataset
 
 import (
-	"fmt"
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -82,29 +82,23 @@ func (l *level) name() string {
 	return l.written
 }
 
-// alike finds two words that differ in nothing but case, width, a last point or
-// spaces. They stay two, but are most likely one.
+// alikeKey returns the form that words share if they differ in nothing but case, width, a last point or spaces.
+func alikeKey(word string) string {
+	key := caseless(norm.NFKC.String(fold(word)))
+	return cmp.Or(strings.TrimRight(strings.Join(strings.Fields(key), " "), "."), word)
+}
+
+// alike finds two words with the same [alikeKey].
 func alike(words []string) (a, b string) {
 	seen := map[string]string{}
 	for _, w := range slices.Sorted(slices.Values(words)) {
-		key := strings.ToLower(norm.NFKC.String(fold(w)))
-		key = strings.TrimRight(strings.Join(strings.Fields(key), " "), ".")
-		if before, ok := seen[key]; ok && key != "" {
+		key := alikeKey(w)
+		if before, ok := seen[key]; ok {
 			return before, w
 		}
 		seen[key] = w
 	}
 	return "", ""
-}
-
-// strayByte names the first byte of a word that fits no encoding.
-func strayByte(word string) string {
-	for _, r := range word {
-		if r >= stray+0x80 && r <= stray+0xff {
-			return fmt.Sprintf("byte 0x%02X", r-stray)
-		}
-	}
-	return ""
 }
 
 func names(levels map[string]*level) []string {

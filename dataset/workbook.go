@@ -21,8 +21,42 @@ import (
 type Workbook interface {
 	// Sheets returns the names of the sheets that have data. Hidden ones are listed only with all.
 	Sheets(all bool) ([]string, error)
+	// Declared returns what the workbook declares about a sheet. Writing the sheet then leaves out its rows of totals.
+	Declared(sheet string) (Declarations, error)
 	// WriteCSV writes a sheet with commas between its cells, plain numbers, and dates as YYYY-MM-DD.
 	WriteCSV(w io.Writer, sheet string) error
+}
+
+// Declarations holds what a workbook says about a sheet, beyond the values of its cells.
+type Declarations struct {
+	// Totals has the rows that tables declare as their totals, counted from 1.
+	Totals []int
+	// Uncomputed has the last formula of each column in which all formulas hold 0, if the workbook asks to be calculated
+	// when it is opened. Columns count from 0.
+	Uncomputed map[int]SheetCell
+}
+
+// SheetCell is the place of a cell in a sheet.
+type SheetCell struct {
+	Name string // such as C2
+	Row  int    // counted from 1
+}
+
+func (d Declarations) notes() (notes []string) {
+	for _, row := range d.Totals {
+		notes = append(notes, fmt.Sprintf("row %d left out: the workbook declares it as a table's totals", row))
+	}
+	return notes
+}
+
+// checkComputed returns an error if column i has uncomputed formulas below the line with the names.
+func checkComputed(uncomputed map[int]SheetCell, i, firstLine int, title string) error {
+	cell, found := uncomputed[i]
+	if !found || cell.Row <= firstLine {
+		return nil
+	}
+	return byTodaysRules{fmt.Errorf("%s has formulas, as in %s, that all hold 0 until they are calculated: "+
+		"open the workbook in a spreadsheet program, recalculate it and save it", title, cell.Name)}
 }
 
 // typedWorkbook has the optional method of [Workbook].
@@ -90,6 +124,12 @@ func (c sheetChoice) convert(r io.Reader, rules reading.Rules) (*dataFile, error
 	default:
 		return nil, fmt.Errorf("has several sheets with data (%s): name one with %s", list(sheets, 20), c.setting)
 	}
+	var declared Declarations
+	if !rules.IgnoresDeclarations {
+		if declared, err = book.Declared(c.name); err != nil {
+			return nil, fmt.Errorf("sheet %q: %w", c.name, err)
+		}
+	}
 	var text bytes.Buffer
 	var numbers [][]bool
 	if typed, ok := book.(typedWorkbook); ok && !rules.UntypedSheets {
@@ -100,7 +140,7 @@ func (c sheetChoice) convert(r io.Reader, rules reading.Rules) (*dataFile, error
 	if err != nil {
 		return nil, fmt.Errorf("sheet %q: %w", c.name, err)
 	}
-	return &dataFile{open: fromMemory(text.Bytes()), format: formatWorkbook, numbers: numbers}, nil
+	return &dataFile{open: fromMemory(text.Bytes()), format: formatWorkbook, numbers: numbers, declared: declared}, nil
 }
 
 // addNumbers makes a reader of a sheet's text also report the values of the cells that the sheet stores as numbers.

@@ -38,14 +38,14 @@ func TestOwnData(t *testing.T) {
 	if code, _ := p.exits(patience); code != 1 {
 		t.Errorf("ps data: exit code %d, want 1", code)
 	}
-	for _, want := range []string{"300 rows", "more than 64 different words in Name: leave out", "rows lack cells, by column: Age"} {
+	for _, want := range []string{"300 rows", "as in --ignore PassengerId --ignore Name", "more than 64 different words in Name: leave out", "rows lack cells, by column: Age"} {
 		p.says(want, 0)
 	}
-	start(t, "data", "ps", "data", file, "--ignore", "Name", "--missing", "mean").says("Sex          words: 2 features", patience)
+	start(t, "data", "ps", "data", file, "--ignore", "PassengerId", "--ignore", "Name", "--missing", "mean").says("Sex          words: 2 features", patience)
 
 	dir := filepath.Join(t.TempDir(), "run")
-	out := start(t, "up", "ps", "up", "--data", file, "--set", "data.ignore=[Name]", "--set", "data.missing=mean", "--set", "steps=60", "--dir", dir).succeeds()
-	if !strings.Contains(out, "300 rows, 5 features; Survived is one of 2 classes: false (") {
+	out := start(t, "up", "ps", "up", "--data", file, "--set", "data.ignore=[PassengerId, Name]", "--set", "data.missing=mean", "--set", "steps=60", "--dir", dir).succeeds()
+	if !strings.Contains(out, "300 rows, 4 features; Survived is one of 2 classes: false (") {
 		t.Errorf("ps up does not say what it reads:\n%s", out)
 	}
 	var summary struct{ Measures []measure.Value }
@@ -90,7 +90,7 @@ func TestDataReadOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	header, lines := passengers(100)
-	cmd := exec.Command(filepath.Join(binDir, "ps"), "up", "--data", "/dev/stdin", "--set", "data.ignore=[Name]", "--set", "data.missing=mean", "--set", "steps=40",
+	cmd := exec.Command(filepath.Join(binDir, "ps"), "up", "--data", "/dev/stdin", "--set", "data.ignore=[PassengerId, Name]", "--set", "data.missing=mean", "--set", "steps=40",
 		"--set", "workers=4", "--dir", filepath.Join(t.TempDir(), "run"))
 	cmd.Env = environment(t)
 	cmd.Stdin = strings.NewReader(header + "\n" + strings.Join(lines, "\n")) // a pipe
@@ -106,7 +106,7 @@ func TestWorkerWithOtherData(t *testing.T) {
 	header, lines := passengers(100)
 	whole := header + "\n" + strings.Join(lines, "\n")
 	file := writeText(t, whole)
-	r := newRig(t, smallJob(t, "name=own", "steps=20", "servers=1", "workers=1", "data.name=csv", "data.path="+file, "data.ignore=[Name]", "data.missing=mean"))
+	r := newRig(t, smallJob(t, "name=own", "steps=20", "servers=1", "workers=1", "data.name=csv", "data.path="+file, "data.ignore=[PassengerId, Name]", "data.missing=mean"))
 	if err := os.WriteFile(file, []byte(strings.Replace(whole, ",male,", ",female,", 1)), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ const (
 var changeable = map[string]effect{
 	"workers": onServers, "replicas": onServers, "publish": onServers, "checkpoint": onServers, "eval": onServers, "timeouts": onServers, "embedding_memory": onServers,
 
-	"level": onWorkers, "window": onWorkers, "memory_budget": onWorkers, "data.path": onWorkers, "search.timeout": onWorkers,
+	"level": onWorkers, "window": onWorkers, "memory_budget": onWorkers, "data.path": onWorkers, "data.encoding": onWorkers, "search.timeout": onWorkers,
 
 	"steps": onTraining, "federated.rounds": onTraining, "decentralized.rounds": onTraining,
 	"on_bad": onTraining, "on_loss": onTraining, "recompute": onTraining, "closing": onTraining, "encoding": onTraining, "aggregate.clip": onTraining,

@@ -59,6 +59,11 @@ type fileSite struct {
 // OpenFile returns a function for [SiteOptions.Open] that trains the job's built-in model on the file at path. The job's
 // schema defines the columns. Cells and rows that cannot be used as they stand are reported to log.
 func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Site, error) {
+	return OpenFileWith(path, dataset.SiteOptions{}, log)
+}
+
+// OpenFileWith is like [OpenFile], with the site's settings for its file. The job decides about missing cells.
+func OpenFileWith(path string, o dataset.SiteOptions, log *slog.Logger) func(*job.Record, *plan.Worker) (Site, error) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return func(rec *job.Record, p *plan.Worker) (Site, error) {
 		if rec.Data == nil {
@@ -72,7 +77,8 @@ func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Si
 			return nil, err
 		}
 		var notes []string
-		if task.Train, notes, err = task.Schema.ReadExamples(path, rec.Spec.Data.Missing); err != nil {
+		o.Missing = rec.Spec.Data.Missing
+		if task.Train, notes, err = task.Schema.ReadExamples(path, o); err != nil {
 			return nil, err
 		}
 		log.Info(task.DataSummary(), "file", path, "rows", task.Train.N)

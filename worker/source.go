@@ -11,7 +11,8 @@ import (
 // Source converts the data section of a job into the description that package dataset loads.
 func Source(d *job.Data) dataset.Source {
 	return dataset.Source{Name: d.Name, Path: d.Path, Label: d.Label, Regression: d.Regression, Separator: d.Separator, Decimal: d.Decimal, Missing: d.Missing,
-		Ignore: d.Ignore, Words: d.Words, Sheet: d.Sheet, ZeroBased: string(d.ZeroBased), Rules: d.Reading, ByRange: d.Scaling == job.RangeScaling,
+		Ignore: d.Ignore, Words: d.Words, Numbers: d.Numbers, Alike: d.Alike, Encoding: d.Encoding,
+		Sheet: d.Sheet, ZeroBased: string(d.ZeroBased), Rules: d.Reading, ByRange: d.Scaling == job.RangeScaling,
 		Client: d.Client, Alpha: d.Alpha, Beta: d.Beta, Columns: d.Columns, Target: d.Target, SchemaFile: d.Schema,
 		Trial: dataset.Trial{LabelNoise: d.LabelNoise, Tail: d.Tail, Keep: d.Keep, Balance: d.Balance, Only: d.Only}}
 }

@@ -45,7 +45,9 @@ func TestIndexIsNoFeature(t *testing.T) {
 		t.Errorf("pandas: %s", sum.Line())
 	}
 	s.Rules = reading.Stored(2)
-	if got, want := must(s.Describe()), must(source("testdata/pair-pandas-index.csv").Describe()); got.Digest != want.Digest {
+	text := source("testdata/pair-pandas-index.csv")
+	text.Rules = s.Rules
+	if got, want := must(s.Describe()), must(text.Describe()); got.Digest != want.Digest {
 		t.Errorf("a stored job lost its feature: %s", got.Line())
 	}
 	type row struct {

@@ -36,6 +36,16 @@ type Rules struct {
 	// AmountsAreClasses keeps a label of whole amounts as classes, up to version 6. It is also set for a job that needs
 	// classes, and in every record, because the submitter has decided by then.
 	AmountsAreClasses bool
+
+	// Up to 7, of release 0.10.0:
+	SpellingsApart       bool // yes and Yes are two words, and so are M and m.
+	WideNumbersArePlain  bool // The point in ４．０３０ or −4.030 is a decimal mark in any notation.
+	CodesAreAmounts      bool // Postcodes and identifiers are numbers, and 01034 does not match the word 1034.
+	UndecidedAreClasses  bool // A label that may hold amounts or codes is classes.
+	IgnoresDeclarations  bool // A workbook's totals are a row, and its uncomputed formulas are 0.
+	TrustsSchemaNotation bool // Only a whole column can contradict the notation of the job's schema.
+	MixesEncodings       bool // Without data.encoding, each byte that is not UTF-8 is a character of Windows-1252.
+	AnySparseJSON        bool // JSON is read however few keys each row has.
 }
 
 // Stored returns the rules with a stored version. What was stored without a version has version 1.
@@ -44,15 +54,29 @@ func Stored(version int) Rules {
 		return Rules{}
 	}
 	version = max(1, version)
-	first := version == 1
 	return Rules{
-		version:       version,
-		DatesAreWords: first, IndexIsFeature: first, PlainHeaders: first, BooleansApart: first, AnyTextIsTable: first,
-		SplitsLists:   version <= 2,
-		IgnoresTypes:  version <= 3,
-		UntypedSheets: version <= 4,
-		ScalesByRange: version <= 5, RegressionIfNamed: version <= 5, MissesUnnamedIndex: version <= 5,
-		AmountsAreClasses: version <= 6,
+		version: version,
+
+		DatesAreWords:        version == 1,
+		IndexIsFeature:       version == 1,
+		PlainHeaders:         version == 1,
+		BooleansApart:        version == 1,
+		AnyTextIsTable:       version == 1,
+		SplitsLists:          version <= 2,
+		IgnoresTypes:         version <= 3,
+		UntypedSheets:        version <= 4,
+		ScalesByRange:        version <= 5,
+		RegressionIfNamed:    version <= 5,
+		MissesUnnamedIndex:   version <= 5,
+		AmountsAreClasses:    version <= 6,
+		SpellingsApart:       version <= 7,
+		WideNumbersArePlain:  version <= 7,
+		CodesAreAmounts:      version <= 7,
+		UndecidedAreClasses:  version <= 7,
+		IgnoresDeclarations:  version <= 7,
+		TrustsSchemaNotation: version <= 7,
+		MixesEncodings:       version <= 7,
+		AnySparseJSON:        version <= 7,
 	}
 }
 

@@ -24,6 +24,9 @@ type DataCmd struct {
 	Missing    string   `help:"What a missing cell causes, as data.missing: an error, the column's mean, or a dropped row." enum:",error,mean,drop" default:"" placeholder:"RULE"`
 	Ignore     []string `help:"Columns to leave out, as data.ignore; may be repeated." placeholder:"PATTERN"`
 	Words      []string `help:"Columns that hold words, even if these look like numbers, as data.words; may be repeated." placeholder:"PATTERN"`
+	Numbers    []string `help:"Columns that hold amounts, even if these look like codes, as data.numbers; may be repeated." placeholder:"PATTERN" env:"-"`
+	Alike      []string `help:"Columns in which words that look alike, such as M and m, are one word, as data.alike; may be repeated." placeholder:"PATTERN" env:"-"`
+	Encoding   string   `help:"Encoding of a text file, such as windows-1252, as data.encoding (default: UTF-8)." placeholder:"NAME" env:"-"`
 	Sheet      string   `help:"Sheet of a workbook, as data.sheet." placeholder:"NAME"`
 	ZeroBased  string   `help:"Whether the indexes of a libsvm file start at 0, as data.zero_based (default: detected)." enum:",true,false" default:"" placeholder:"BOOL"`
 	Regression bool     `help:"Read the label as a number, even if its values could be classes, as data.regression." env:"-"`
@@ -56,7 +59,8 @@ func (c *DataCmd) Run() error {
 		}
 	}
 	source := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing,
-		Ignore: c.Ignore, Words: c.Words, Sheet: c.Sheet, ZeroBased: c.ZeroBased, Regression: c.Regression, ByRange: c.Scaling == job.RangeScaling}
+		Ignore: c.Ignore, Words: c.Words, Numbers: c.Numbers, Alike: c.Alike, Encoding: c.Encoding,
+		Sheet: c.Sheet, ZeroBased: c.ZeroBased, Regression: c.Regression, ByRange: c.Scaling == job.RangeScaling}
 	switch {
 	case c.Regression && c.Format != "csv":
 		return fmt.Errorf("--regression is for tables, and %s is %s: convert it to CSV", c.File, c.Format)

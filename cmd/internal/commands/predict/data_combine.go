@@ -54,6 +54,7 @@ func (c *DataCmd) tableFlags() (given []string) {
 		"--format": c.Format != "", "--label": c.Label != "", "--separator": c.Separator != "", "--decimal": c.Decimal != "",
 		"--missing": c.Missing != "", "--ignore": len(c.Ignore) > 0, "--words": len(c.Words) > 0, "--sheet": c.Sheet != "",
 		"--zero-based": c.ZeroBased != "", "--regression": c.Regression, "--scaling": c.Scaling != "", "--split": c.Split != "",
+		"--numbers": len(c.Numbers) > 0, "--alike": len(c.Alike) > 0, "--encoding": c.Encoding != "",
 	} {
 		if set {
 			given = append(given, flag)

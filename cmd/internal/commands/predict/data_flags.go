@@ -16,16 +16,17 @@ import (
 const (
 	quotedText = `"(?:[^"\\\n]|\\.)*"`
 	// listSetting matches, for example, --set 'data.ignore=[a, "b/c"]'.
-	listSetting = `(?:--set )?'data\.(?:ignore|words)=\[(?:` + quotedText + `|[^"\]\n])*\]'`
+	listSetting = `(?:--set )?'data\.(?:ignore|words|numbers|alike)=\[(?:` + quotedText + `|[^"\]\n])*\]'`
 	// setting matches a field that has a flag, and what joins it to a value.
-	setting = `(?:set )?data\.regression=true|data\.name: (?:csv|libsvm)\b|` +
-		`data\.(?:label|separator|decimal|missing|ignore|words|sheet|zero_based|regression|scaling)\b(?:=|: (?:mean|point|comma)\b)?`
+	setting = `(?:set )?data\.regression=true|set data\.encoding=|data\.name: (?:csv|libsvm)\b|` +
+		`data\.(?:label|separator|decimal|missing|ignore|words|numbers|alike|encoding|sheet|zero_based|regression|scaling)\b(?:=|: (?:mean|point|comma)\b)?`
 )
 
 var (
 	listItem  = regexp.MustCompile(quotedText + `|[^, ][^,]*`)
 	bareValue = regexp.MustCompile(`^[\w.-]+$`)
 	spellFlag = strings.NewReplacer("set data.regression=true", "use --regression", "data.regression=true", "--regression",
+		"set data.encoding=", "use --encoding ",
 		"data.name: ", "--format ", "data.", "--", "_", "-", "=", " ", ": ", " ")
 )
 

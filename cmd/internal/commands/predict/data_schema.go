@@ -85,6 +85,7 @@ func (c *DataCmd) split() error {
 		d.Name, d.Path, d.Schema = c.Format, c.File, ""
 		d.Label, d.Separator, d.Decimal, d.Missing = cmp.Or(c.Label, d.Label), cmp.Or(c.Separator, d.Separator), cmp.Or(c.Decimal, d.Decimal), cmp.Or(c.Missing, d.Missing)
 		d.Ignore, d.Words, d.Sheet = append(d.Ignore, c.Ignore...), append(d.Words, c.Words...), cmp.Or(c.Sheet, d.Sheet)
+		d.Numbers, d.Alike, d.Encoding = append(d.Numbers, c.Numbers...), append(d.Alike, c.Alike...), cmp.Or(c.Encoding, d.Encoding)
 		d.Scaling = cmp.Or(c.Scaling, d.Scaling)
 		d.Regression = d.Regression || c.Regression
 		return s.Validate()

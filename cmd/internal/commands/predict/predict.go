@@ -22,6 +22,8 @@ type Cmd struct {
 	Model     string `arg:"" help:"Model file, as tributary up, tributary model and tributary simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
 	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, Excel, a folder of parts, libsvm or IDX images; - is standard input." placeholder:"FILE"`
 	Separator string `help:"Separator of a CSV file (default: detected)." placeholder:"CHAR"`
+	Decimal   string `help:"Decimal mark of the file, if its cells leave that open (default: as in training)." enum:",point,comma" default:"" placeholder:"MARK" env:"-"`
+	Encoding  string `help:"Encoding of a text file, such as windows-1252 (default: UTF-8)." placeholder:"NAME" env:"-"`
 	Sheet     string `help:"Sheet of a workbook that has several." placeholder:"NAME"`
 	JSON      bool   `name:"json" help:"Print JSON lines instead of CSV."`
 }
@@ -47,7 +49,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		}
 		defer in.Close()
 	}
-	rows, err := m.Schema.NewSheetReader(in, c.Separator, c.Sheet, "--sheet")
+	rows, err := m.Schema.NewReaderWith(in, dataset.FileOptions{Separator: c.Separator, Sheet: c.Sheet, Decimal: c.Decimal, Encoding: c.Encoding})
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.File, err)
 	}

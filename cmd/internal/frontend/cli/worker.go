@@ -12,22 +12,26 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/local/trials"
+	"tributary/dataset"
 	"tributary/worker"
 )
 
 // WorkerRun is the command `worker run`.
 type WorkerRun struct {
-	Job      string        `help:"Name of the job to work for." required:"" placeholder:"NAME"`
-	Name     string        `help:"Name of this worker, unique in the job (default: the name in --creds, or the host's name and a number)." placeholder:"NAME"`
-	Replace  bool          `help:"Replace a live worker of the same name."`
-	Stay     bool          `help:"When the job has stopped, halted or finished, wait until it runs again instead of exiting."`
-	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h; with --data or --stay no limit)." placeholder:"DURATION"`
-	Data     string        `help:"Train on this file, as one client of a job with data.name: local. Its rows stay on this machine." placeholder:"FILE"`
-	Client   *int          `help:"With --data: register under this number (default: the lowest free one)." placeholder:"N"`
-	Key      string        `help:"With --data, for a job with secure_sum: the file that site-key wrote." placeholder:"FILE"`
-	Roster   string        `help:"With --key: this site's own copy of the roster." placeholder:"FILE"`
-	Trials   string        `name:"trials-dir" help:"Folder for the output of the command after --, in a search that tunes it (default: runs/JOB/trials)." placeholder:"DIR"`
-	EOF      bool          `name:"until-eof" help:"Exit when standard input ends." hidden:""`
+	Job        string        `help:"Name of the job to work for." required:"" placeholder:"NAME"`
+	Name       string        `help:"Name of this worker, unique in the job (default: the name in --creds, or the host's name and a number)." placeholder:"NAME"`
+	Replace    bool          `help:"Replace a live worker of the same name."`
+	Stay       bool          `help:"When the job has stopped, halted or finished, wait until it runs again instead of exiting."`
+	Patience   time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h; with --data or --stay no limit)." placeholder:"DURATION"`
+	Data       string        `help:"Train on this file, as one client of a job with data.name: local. Its rows stay on this machine." placeholder:"FILE"`
+	Encoding   string        `help:"Encoding of this worker's data file, such as windows-1252 (default: UTF-8, or the job's data.encoding)." placeholder:"NAME" env:"-"`
+	Decimal    string        `help:"With --data: the file's decimal mark, if its cells leave that open." enum:",point,comma" default:"" placeholder:"MARK" env:"-"`
+	AcceptLoss bool          `help:"With --data: train even if the job's schema drops a class, most words of a column, or a column that varies." env:"-"`
+	Client     *int          `help:"With --data: register under this number (default: the lowest free one)." placeholder:"N"`
+	Key        string        `help:"With --data, for a job with secure_sum: the file that site-key wrote." placeholder:"FILE"`
+	Roster     string        `help:"With --key: this site's own copy of the roster." placeholder:"FILE"`
+	Trials     string        `name:"trials-dir" help:"Folder for the output of the command after --, in a search that tunes it (default: runs/JOB/trials)." placeholder:"DIR"`
+	EOF        bool          `name:"until-eof" help:"Exit when standard input ends." hidden:""`
 	TrialCommand
 	Direct
 	Broker
@@ -65,7 +69,7 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	}
 	onWait, stopReports := reportWaits(ctx, link, c.Job)
 	res, err := work(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: c.Job, Name: name, Replace: c.Replace,
-		Logger: log, OnWait: onWait, JoinTimeout: c.Wait, Patience: c.Patience, Trials: runner})
+		Logger: log, OnWait: onWait, JoinTimeout: c.Wait, Patience: c.Patience, Trials: runner, Encoding: c.Encoding})
 	stopReports()
 	if cerr := link.Close(); err == nil {
 		err = cerr
@@ -95,6 +99,8 @@ func (c *WorkerRun) checkClient() (err error) {
 		return errors.New("--client is the number of a client with its own data: add --data FILE")
 	case c.Data == "" && c.Key+c.Roster != "":
 		return errors.New("--key and --roster belong to a site with its own data: add --data FILE")
+	case c.Data == "" && (c.Decimal != "" || c.AcceptLoss):
+		return errors.New("--decimal and --accept-loss belong to a site with its own data: add --data FILE")
 	case c.Data == "":
 		return nil
 	case c.Name == "" && c.CredsFile().WorkerName() == "":
@@ -117,7 +123,7 @@ func (c *WorkerRun) work(ctx context.Context, o worker.Options) (worker.Result, 
 		return worker.Run(ctx, o)
 	}
 	res, err := worker.RunSite(ctx, worker.SiteOptions{Options: o, Client: c.Client, Keys: c.keys,
-		Open: worker.OpenFile(c.Data, o.Logger)})
+		Open: worker.OpenFileWith(c.Data, dataset.SiteOptions{Decimal: c.Decimal, Encoding: c.Encoding, AcceptLoss: c.AcceptLoss}, o.Logger)})
 	return res.Result, err
 }
 

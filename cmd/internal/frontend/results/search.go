@@ -2,6 +2,7 @@ package results
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,6 +54,9 @@ func SaveSearch(prefix string, task *worker.Task, params []float32, say func(str
 	job, err := bestJob(task.Spec, best.Settings)
 	if err != nil {
 		return best, err
+	}
+	if task.LabelDoubt() != "" && worker.KeepsClasses(task.Spec) { // Without the search's goal, these numbers might be amounts.
+		job.Data.Words = append(slices.Clone(job.Data.Words), task.Summary.Label)
 	}
 	text, err := jobfile.Marshal(job)
 	if err != nil {

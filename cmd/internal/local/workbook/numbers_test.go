@@ -45,7 +45,7 @@ func csvOf(cells ...string) []byte {
 
 // features returns what a model sees of a file.
 func features(t *testing.T, schema *dataset.Schema, from dataset.Source) (all []float32) {
-	rows := must(schema.NewSheetReader(bytes.NewReader(must(os.ReadFile(from.Path))), "", from.Sheet, "--sheet"))
+	rows := must(schema.NewReaderWith(bytes.NewReader(must(os.ReadFile(from.Path))), dataset.FileOptions{Sheet: from.Sheet}))
 	for x := make([]float32, schema.Dim()); ; all = append(all, x...) {
 		if _, err := rows.Next(x); err == io.EOF {
 			return all
@@ -109,14 +109,18 @@ func TestTextOfFormulaIsNotPadded(t *testing.T) {
 	}
 }
 
-func TestFractionsInPlaceOfPercentagesGetAWarning(t *testing.T) {
+func TestPlainNumbersInPlaceOfPercentages(t *testing.T) {
 	book := sheetOf(excelize.Style{NumFmt: 9}, "0.44", "0.5")
 	schema := must(dataset.Source{Name: "csv", Path: saved(t.TempDir(), "book", book)}.Load(1)).Schema
-	for want, file := range [][]byte{book, csvOf("0.44")} {
+	for want, file := range [][]byte{book, csvOf("44")} {
 		rows := must(schema.NewReader(bytes.NewReader(file), ""))
 		must(rows.Next(make([]float32, 1)))
 		if got := rows.Warnings(); len(got) != want {
 			t.Errorf("got %q, want %d warnings", got, want)
 		}
+	}
+	rows := must(schema.NewReader(bytes.NewReader(sheetOf(excelize.Style{}, "0.44")), ""))
+	if _, err := rows.Next(make([]float32, 1)); !strings.Contains(fmt.Sprint(err), "may be 0.44% or 44%") {
+		t.Errorf("a fraction: got %v", err)
 	}
 }

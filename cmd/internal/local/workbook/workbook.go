@@ -28,7 +28,8 @@ const (
 // book implements [dataset.Workbook]. It can write one sheet, once.
 type book struct {
 	file     *excelize.File
-	from1904 bool // Dates count from 1904, as in workbooks of early Excel for Mac.
+	from1904 bool   // Dates count from 1904, as in workbooks of early Excel for Mac.
+	totals   []area // The cells that are left out.
 }
 
 func open(file []byte) (_ dataset.Workbook, err error) {
@@ -177,6 +178,7 @@ func (b *book) rows(sheet string, convert func(row, shown []string)) (rows [][]s
 		if err = errors.Join(err, errShown); err != nil {
 			return nil, 0, damaged(err)
 		}
+		row = b.withoutTotals(row, len(rows)+1)
 		convert(row, formatted[:min(len(row), len(formatted))])
 		for _, cell := range row {
 			text += len(cell)
