@@ -256,6 +256,8 @@ class Tables(Case):
         pathlib.Path(files[2]).write_text("id,row")
         with self.refused("not a safetensors file: export it with tributary model"):
             tributary.Embedding.load(files[2])
+        self.assertRaisesRegex(tributary.TributaryError, "overwrite=True", tributary.export, files[2], "rows")
+        tributary.export(files[2], "rows", overwrite=True)
         ps("model", "rows", "-o", files[2])
         self.assertEqual(rows_of(tributary.Embedding.load([files[2]])), want)
 

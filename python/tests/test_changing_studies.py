@@ -187,11 +187,11 @@ class Resumed(InFolder):
         own = hooks(configure=lambda *_: None)
         for rounds in 1, 2:
             study(rounds=rounds, hooks=own)
-        self.assertNotIn("resumes with", "".join(self.said))
+        self.assertNotIn("although", "".join(self.said))
         study(rounds=3)
-        self.assert_said(r"recorded the hooks \w+ \(configure\) .* resumes with no hooks")
+        self.assert_said(r"it had the hooks \w+ \(configure\), and this script has no hooks")
         study(rounds=4, hooks=Other())
-        self.assert_said(r"resumes with the hooks Other \(after_round\)")
+        self.assert_said(r"it had no hooks, and this script has the hooks Other \(after_round\)")
 
     def test_seed_from_configure(self):
         study(hooks=hooks(configure=lambda *_: {0: {"seed": 1}}))

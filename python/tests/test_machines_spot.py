@@ -196,11 +196,13 @@ class Schedulers(Spot):
         self.assertNotIn("unfinished", launchers[0].output)
         self.completes(self.launch_all("--until-finished"), ranks=1)
 
-    def test_the_second_fold_says_that_it_trained_nothing(self):
+    def test_the_second_fold_is_refused(self):
         self.prepare(2)
         self.arguments = "--fold", "0"
         self.completes(self.launch_all(), ranks=2)
         self.arguments = "--fold", "1"
+        self.ends(self.launch_all(), 1)
+        self.arguments = "--fold", "0", "--log-dir", "other"
         launchers = self.launch_all()
         self.ends(launchers, 0)
         for launcher in launchers:

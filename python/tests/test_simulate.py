@@ -122,7 +122,7 @@ class Simulate(InFolder):
             tributary.simulate(Regression, dir="run", **job)
         resumed, whole = tributary.simulate(Regression, dir="run", resume=True, **job), tributary.simulate(Regression, **job)
         self.assertEqual((resumed.digest, resumed.rounds), (whole.digest, whole.rounds))
-        stored = tributary.simulate(changed(lambda *_: 1 / 0), dir="run", resume=True, **job)
+        stored = tributary.simulate(changed(lambda *_: 1 / 0), dir="run", resume=True, accept_result=True, **job)
         self.assertEqual((stored.digest, stored.rounds), (whole.digest, whole.rounds))
 
     def test_bad_answers(self):

@@ -129,37 +129,39 @@ class RandomNumbers(InFolder):
 
 class SharedModel(InFolder):
     def simulate(self, model_of, **options):
-        """Returns the final weight, to which each round adds 1.5, and the number of warnings about the start."""
+        """Returns the final weight, to which each round adds 1.5."""
         def make_client(number):
             def train(model, config):
                 model.weight.data += number
                 return {"examples": 10}
             return tributary.TorchClient(model_of(number), train)
 
-        with warnings() as said:
-            result = tributary.simulate(make_client, federated={"clients": 4, "rounds": 4}, **options)
-        return result.arrays[0].item(), sum("an earlier run has left" in text for text in said)
+        return tributary.simulate(make_client, federated={"clients": 4, "rounds": 4}, **options).arrays[0].item()
+
+    def refuses(self, model_of):
+        self.assertRaisesRegex(tributary.Invalid, "an earlier run has left.*initial_parameters=", self.simulate, model_of, dir="refused")
+        self.assertFalse(os.path.exists("refused"))
 
     def new_model(self, number=0):
         return torch.nn.Embedding.from_pretrained(torch.zeros(1, 1), freeze=False)
 
-    def test_it_ends_with_the_result_and_the_next_run_warns(self):
-        self.assertEqual([self.simulate(self.new_model) for _ in range(2)], [(6, 0)] * 2)
+    def test_it_ends_with_the_result_and_the_next_run_is_refused(self):
+        self.assertEqual([self.simulate(self.new_model) for _ in range(2)], [6] * 2)
         model = self.new_model()
-        self.assertEqual((self.simulate(lambda _: model, dir="run"), model.weight.item()), ((6, 0), 6))
-        self.assertEqual(self.simulate(lambda _: model), (12, 1))
-        self.assertEqual((self.simulate(lambda _: model, dir="run", resume=True), model.weight.item()), ((6, 0), 6))
-        self.assertEqual(self.simulate(lambda _: model, initial_parameters=[np.ones((1, 1))]), (7, 0))
+        self.assertEqual((self.simulate(lambda _: model, dir="run"), model.weight.item()), (6, 6))
+        self.refuses(lambda _: model)
+        self.assertEqual((self.simulate(lambda _: model, dir="run", resume=True), model.weight.item()), (6, 6))
+        self.assertEqual(self.simulate(lambda _: model, initial_parameters=[np.ones((1, 1))]), 7)
         model.weight.data.zero_()
         with self.assertRaises(KeyboardInterrupt):
             self.simulate(lambda _: model, evaluate=interrupt)
-        self.assertEqual(self.simulate(lambda _: model), (9, 1))
+        self.refuses(lambda _: model)
 
     def test_personal_models_keep_their_weights(self):
         models = [self.new_model() for _ in range(4)]
         self.simulate(models.__getitem__)
         self.assertEqual([model.weight.item() for model in models], [4.5, 5.5, 6.5, 7.5])
-        self.assertEqual(self.simulate(models.__getitem__), (10.5, 1))
+        self.refuses(models.__getitem__)
 
     def test_a_numpy_client_with_a_global_model(self):
         class Global:
@@ -172,10 +174,8 @@ class SharedModel(InFolder):
                 Global.arrays = [parameters[0] + 1]
                 return Global.arrays, 1, {}
 
-        for count in 0, 1:
-            with warnings() as said:
-                tributary.simulate(lambda _: Global(), federated=SMALL)
-            self.assertEqual(len(said), count)
+        tributary.simulate(lambda _: Global(), federated=SMALL)
+        self.assertRaisesRegex(tributary.Invalid, "an earlier run has left", tributary.simulate, lambda _: Global(), federated=SMALL)
 
 
 class Personal:

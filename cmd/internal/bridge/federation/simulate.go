@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"tributary/checkpoint"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/local/rundir"
@@ -32,7 +33,8 @@ type simulationOptions struct {
 	Resume  bool   `json:"resume"`
 	Central bool   `json:"central"` // whether the parent evaluates the model after a round
 	// HooksClass is the name of the class of the user's hooks, which labels the run.
-	HooksClass string `json:"hooks_class"`
+	HooksClass string     `json:"hooks_class"`
+	Experiment experiment `json:"experiment"`
 	// Lanes is the number of calls of clients that the parent takes at a time.
 	Lanes      int  `json:"lanes"`
 	Repeatable bool `json:"repeatable"` // see [federated.Custom.Repeatable]
@@ -114,6 +116,12 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 		return r, err
 	}
 	resumes := q.Simulation.Resume && rundir.Exists(filepath.Join(q.Simulation.Dir, rundir.JobFile))
+	s := &study{dir: q.Simulation.Dir, spec: p.spec, resumes: resumes, experiment: q.Simulation.Experiment, warn: p.Conn.Warn}
+	s.experiment.hooks = rundir.Hooks{Class: q.Simulation.HooksClass, Methods: q.Hooks}
+	s.experiment.Initial = checkpoint.Digest(custom.Initial)
+	if err := s.checkStart(); err != nil {
+		return r, err
+	}
 	if r.Dir, err = runFolder(q.Simulation, &custom); err != nil {
 		return r, attach.ErrUsage.Wrap(err)
 	}
@@ -122,8 +130,8 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 		return r, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	s := &study{dir: r.Dir, spec: p.spec, resumes: resumes, warn: p.Conn.Warn}
-	if err := s.open(rundir.Hooks{Class: q.Simulation.HooksClass, Methods: q.Hooks}); err != nil {
+	s.dir = r.Dir
+	if err := s.open(); err != nil {
 		return r, err
 	}
 	if err := host.enter(s); err != nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"tributary/cmd/internal/local/rundir"
@@ -14,10 +13,11 @@ import (
 
 // study is the locked folder of a run of simulate or run_server.
 type study struct {
-	dir     string
-	spec    *job.Spec // the job as the script describes it now
-	resumes bool      // The folder had a run before.
-	warn    func(string)
+	dir        string
+	spec       *job.Spec // the job as the script describes it now
+	resumes    bool      // The folder had a run before.
+	experiment experiment
+	warn       func(string)
 }
 
 func (s *study) path(name string) string { return filepath.Join(s.dir, name) }
@@ -32,13 +32,12 @@ func (s *study) isComplete() bool {
 	return s.resumes && hasFinished(s.dir) && s.spec.StepCount() <= rundir.ReadSummary(s.dir).Steps
 }
 
-// open records the rules, the job and the hooks if the run has not begun, and otherwise compares the hooks.
-func (s *study) open(hooks rundir.Hooks) error {
+// open records the rules, the job and the experiment if the run has not begun, and otherwise compares the experiment.
+func (s *study) open() error {
 	if !s.hasBegun() {
-		return cmp.Or(rundir.SaveJob(s.dir, s.spec), rundir.NoteHooks(s.dir, hooks), rundir.SaveStudyRules(s.dir, 0))
+		return cmp.Or(rundir.SaveJob(s.dir, s.spec), s.record(), rundir.SaveStudyRules(s.dir, 0))
 	}
-	s.compareHooks(hooks)
-	return nil
+	return s.compare()
 }
 
 // migrate records and says it if the run continues after the given round with other rules than it began with.
@@ -53,16 +52,6 @@ func (s *study) migrate(round uint64) error {
 	return rundir.SaveStudyRules(s.dir, round)
 }
 
-// compareHooks warns if the run has begun with other hooks. A script needs none to fetch a result.
-func (s *study) compareHooks(now rundir.Hooks) {
-	file, _ := os.ReadFile(s.path(rundir.HooksFile)) // A missing file describes no hooks.
-	was := rundir.ParseHooks(file)
-	if was.Class == now.Class && slices.Equal(was.Methods, now.Methods) || now.Class == "" && s.isComplete() {
-		return
-	}
-	s.warn(fmt.Sprintf("the run in %s has recorded %v at its start, and resumes with %v: unless you intend that, pass the same hooks=, or choose another dir=", s.dir, was, now))
-}
-
 // amend implements [federated.Options.Amended].
 func (s *study) amend(round uint64, changes []string) error {
 	s.warn(fmt.Sprintf("the run in %s changes from round %d on: %s", s.dir, round, strings.Join(changes, ", ")))
@@ -71,7 +60,7 @@ func (s *study) amend(round uint64, changes []string) error {
 			return err
 		}
 	}
-	return rundir.SaveJob(s.dir, s.spec)
+	return cmp.Or(rundir.SaveJob(s.dir, s.spec), s.record())
 }
 
 // warnOfIdleChanges warns if the script's job differs from that of the complete run.

@@ -24,6 +24,9 @@ type script struct {
 	JoinAdvice string `json:"join_advice"`
 	// Part says that the launcher has declared itself a part of a larger job, whose data may lie at other paths.
 	Part bool `json:"part"`
+	// Machine identifies the launcher's machine, unless that runs the whole cluster. Paths names the options whose values are paths.
+	Machine string   `json:"machine"`
+	Paths   []string `json:"paths"`
 	// Element is the script's index in a scheduler's job array, or "".
 	Element string `json:"element"`
 }
@@ -39,7 +42,10 @@ type experiment struct {
 	Task    string   `json:"task,omitempty"`
 	Element string   `json:"element,omitempty"`
 	// Variants has the digests of each other set of options that the launch's processes had, and of its significant part.
+	// It also has each machine's [script.machineMarks].
 	Variants []string `json:"variants,omitempty"`
+	// PerMachine names the options in which those processes differed.
+	PerMachine []string `json:"per_machine,omitempty"`
 
 	released bool // Release 0.3.0 stored the options.
 }
@@ -109,13 +115,15 @@ func (e *experiment) hasSibling(s *script) bool {
 func (e *experiment) after(s *script, together bool) *experiment {
 	differs := e.difference(s) != ""
 	if e == nil || e.released || differs && !together && !e.hasSibling(s) {
-		return &experiment{Options: s.Options, Launch: s.Launch, Task: s.Task, Element: s.Element}
+		first := &experiment{Options: s.Options, Launch: s.Launch, Task: s.Task, Element: s.Element}
+		return cmp.Or(first.withMachine(s), first)
 	}
 	if !differs {
-		return nil
+		return e.withMachine(s)
 	}
 	next := *e
 	next.Variants = append(slices.Clone(e.Variants[max(0, len(e.Variants)+2-maxVariants):]),
 		optionsDigest(s.Options), optionsDigest(significant(s.Options)))
-	return &next
+	next.PerMachine = slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.PerMachine, differingNames(e.Options, s.Options)))))
+	return cmp.Or(next.withMachine(s), &next)
 }

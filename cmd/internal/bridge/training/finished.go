@@ -60,7 +60,7 @@ func (j *jobs) checkFinished(ctx context.Context, q *experimentRequest) (r Compa
 			return r, err
 		}
 	}
-	if conflict := e.conflict(q.Script); conflict != "" {
+	if conflict := e.finishedConflict(q.Script); conflict != "" {
 		return r, attach.ErrUsage.Errorf("job %q finished with other arguments, so nothing would be trained: %s; %s",
 			q.Name, q.Script.Advice, conflict)
 	}

@@ -67,7 +67,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	env = append(env, inherited...)
 	script, _ := json.Marshal(map[string]any{ // Strings always encode.
 		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
-		"part": c.Machines != "" || c.Ranks > c.localRanks(),
+		"part": c.Machines != "" || c.Ranks > c.localRanks(), "machine": c.machineName(),
 	})
 	if len(script) > maxVariable {
 		script = nil
@@ -89,6 +89,16 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	return slices.Clip(env)
 }
 
+// machineName identifies this launcher's machine across runs. Launchers on one computer differ in their host of a list,
+// or in their working directory. It returns "" for the one launcher that runs the cluster, which is never late.
+func (c *Cmd) machineName() string {
+	if c.list == nil && !c.joins() {
+		return ""
+	}
+	host, _ := os.Hostname() // Without it, the other parts remain.
+	return strings.Join([]string{host, c.Host, c.place.Prefix, absolute(".")}, "\n")
+}
+
 // ownVariables returns the environment variables that differ between the scripts.
 func (c *Cmd) ownVariables(index int) []string {
 	env := []string{"TRIBUTARY_LOCAL_RANK=" + strconv.Itoa(index)}
@@ -108,7 +118,8 @@ func (l *launcher) brokerVariables() []string {
 	return []string{"TRIBUTARY_NATS=" + m.NATS, "TRIBUTARY_RUN_MACHINES=" + m.Variable()}
 }
 
-// sayReused repeats, as the launcher's last line, that a script has got the model of another experiment.
+// sayReused repeats, as the launcher's last line, that a script has got a finished model although its arguments differ.
+// They differ only in outputs, or this machine has not trained the job and has paths of its own.
 func (l *launcher) sayReused() {
 	name := l.reused.Load()
 	if name == nil || l.cmd.AcceptResult {
