@@ -79,7 +79,7 @@ var formerDefaults = []formerDefault{
 // that name. A field that the user has not named ([Record.Named]) takes the stored value if that was a default of the
 // storing release. Any other difference stays, including a setting that the user has removed.
 func (r *Record) WithFormerDefaults(old *Record) *Record {
-	c, s := *r, *r.Spec
+	c, s := *r, *r.Spec.KeepingCommand(old.Spec)
 	for _, d := range formerDefaults {
 		if old.Defaults <= d.until && (r.Named == nil || !r.Named(d.field)) {
 			d.keep(&s, old)

@@ -4,6 +4,7 @@ import (
 	"math"
 	"reflect"
 
+	"tributary/internal/arguments"
 	"tributary/measure"
 	"tributary/search"
 )
@@ -40,6 +41,28 @@ func (s *Spec) checkCommand(c *checker) {
 	if len(c.problems) == 0 {
 		s.Served().check(c)
 	}
+}
+
+// WithoutSecrets returns s with the form of its search's command that may be stored.
+func (s *Spec) WithoutSecrets() *Spec {
+	if !s.Search.RunsCommand() {
+		return s
+	}
+	c := *s
+	c.Search.Command = arguments.StoredCommand(s.Search.Command)
+	return &c
+}
+
+// KeepingCommand returns s with the command of the job old, if that is another form of its own. The stored form
+// depends on the release, and on the files that existed.
+func (s *Spec) KeepingCommand(old *Spec) *Spec {
+	now, was := s.Search.Command, old.Search.Command
+	if len(now) == 0 || !arguments.SameArguments(now, was) || now[0] != was[0] {
+		return s
+	}
+	c := *s
+	c.Search.Command = was
+	return &c
 }
 
 const maxCommandWords = 1000

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"tributary/internal/arguments"
 )
 
 // Seconds is the measure that holds the duration of a trial.
@@ -140,7 +142,7 @@ var readsArguments = regexp.MustCompile(`\$\{?[0-9@*]`)
 
 // unreached returns a warning for each value that a shell script is given and never mentions.
 func (c *Config) unreached() (all []string) {
-	if at := shellScript(c.Command); at < 0 || readsArguments.MatchString(c.Command[at]) {
+	if at := shellScript(c.Command); at < 0 || !arguments.IsWhole(c.Command) || readsArguments.MatchString(c.Command[at]) {
 		return nil
 	}
 	for _, a := range (&Trial{Config: c, Settings: make([]float32, len(c.Over))}).assignments() {

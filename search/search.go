@@ -31,7 +31,7 @@ type Config struct {
 	// Landscape, if set, makes each trial evaluate one point of a loss surface instead of training.
 	Landscape Plane `json:"landscape,omitzero" yaml:"landscape,omitempty"`
 	// Command, if set, is the program that each trial runs, with its arguments. It identifies the search: workers run
-	// only the command that they were started with.
+	// only the command that they were started with. A job's record has it without what may be a secret.
 	Command []string `json:"command,omitempty" yaml:"command,omitempty,flow"`
 	// Timeout is the number of seconds after which a trial of Command has failed. 0 means an hour without output.
 	Timeout float64 `json:"timeout,omitempty" yaml:"timeout,omitempty"`

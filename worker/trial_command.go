@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 
+	"tributary/internal/arguments"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/search"
@@ -32,7 +32,8 @@ type TrialError struct {
 func (e *TrialError) Error() string { return e.Reason }
 
 // CheckCommand returns an error unless command, with which a process was started, is the one that the job expects. The
-// program may be at another path, or another version of an interpreter. Jobs other than searches of a command expect none.
+// program may be at another path, or another version of an interpreter. Credentials may differ. Jobs other
+// than searches of a command expect none.
 func CheckCommand(s *job.Spec, command []string) error {
 	want := s.Search.Command
 	switch {
@@ -41,9 +42,9 @@ func CheckCommand(s *job.Spec, command []string) error {
 	case len(want) == 0:
 		return fmt.Errorf("this job runs no command: leave out -- %s", shell.Join(command))
 	case len(command) == 0:
-		return fmt.Errorf("this search tunes a command, which runs only where it is typed: add -- %s", shell.Join(want))
-	case !slices.Equal(command[1:], want[1:]) || len(want) == 1 && filepath.Base(command[0]) != filepath.Base(want[0]):
-		return fmt.Errorf("this search tunes the command %s, and not %s", shell.Join(want), shell.Join(command))
+		return fmt.Errorf("this search tunes a command, which runs only where it is typed: add -- %s", arguments.Show(want))
+	case !arguments.SameArguments(command, want) || len(want) == 1 && filepath.Base(command[0]) != filepath.Base(want[0]):
+		return fmt.Errorf("this search tunes the command %s, and not %s", shell.Join(want), shell.Join(arguments.StoredCommand(command)))
 	}
 	return nil
 }

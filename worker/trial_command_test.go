@@ -12,7 +12,9 @@ func TestCheckCommand(t *testing.T) {
 		{"", "", ""},
 		{"python train.py", "/usr/bin/python3 train.py", ""},
 		{"python train.py", "", "add -- python train.py"},
-		{"python train.py", "python other.py", "not python other.py"},
+		{"python train.py", "python other.py", "not python '…"},
+		{"python train.py --api-key …", "python train.py --api-key renewed", ""},
+		{"python train.py --api-key …", "", "in place of each …"},
 		{"./train", "./other", "not ./other"},
 		{"", "python train.py", "leave out -- python train.py"},
 	} {

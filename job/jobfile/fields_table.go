@@ -161,7 +161,7 @@ var about = []Field{
 	{Path: "search.over[].whole", Range: "true, false", Meaning: "Only whole numbers."},
 	{Path: "search.over[].values", Range: "list of 2 to 1000", Meaning: "Values in place of a range; a list among them is in quotes: \"[64, 64]\"."},
 	{Path: "search.steps", Range: "updates; 0: steps", Meaning: "Length of a trial; warm-up, decay and all other parts of the schedule keep their share. The best job keeps its own."},
-	{Path: "search.command", Range: "list: a program and its arguments", Meaning: "Each trial runs this command instead of a built-in model. Workers run it only if they were started with it."},
+	{Path: "search.command", Range: "list: a program and its arguments", Meaning: "Each trial runs this command instead of a built-in model. Workers run it only if they were started with it. Arguments that may be secrets are stored as digests."},
 	{Path: "search.timeout", Range: "seconds; 0: an hour without output", Meaning: "Time after which a trial of the command has failed."},
 	{Path: "search.defaults", Range: "list of fields", Meaning: "Values that give way when a trial has another optimizer or model. Those that you did not give are added. For a command, search.minimise here means that you named no goal."},
 	{Path: "search.version", Range: "0 to 3", Meaning: "How trials are chosen and built, and how a command's output is read. A new search gets the highest and ignores a lower value. A stored search keeps its version and its results."},

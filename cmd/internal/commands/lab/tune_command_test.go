@@ -3,7 +3,10 @@
 package lab
 
 import (
+	"bytes"
 	"io"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,6 +23,23 @@ func tuneScript(t *testing.T, c *TuneCmd, script string, over ...string) (string
 	c.Command, c.Over, c.By, c.Set = []string{"sh", "-c", script}, over, "grid", []string{"servers=1"}
 	err := c.Run(t.Context())
 	return out.String(), err
+}
+
+func TestTuneStoresNoSecret(t *testing.T) {
+	c := &TuneCmd{}
+	out, err := tuneScript(t, c, "echo loss={depth}; true --api-key swordfish --db opensesame", "depth=1,2")
+	if err != nil || !strings.Contains(out, "echo loss=1; true --api-key swordfish") {
+		t.Fatalf("%v; want the whole command of the best trial in\n%s", err, out)
+	}
+	err = filepath.WalkDir(c.Dir, func(path string, e fs.DirEntry, err error) error {
+		if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("swordfish")) || bytes.Contains(text, []byte("opensesame")) {
+			t.Errorf("%s has a secret", path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestTuneAsksForTheDirection(t *testing.T) {

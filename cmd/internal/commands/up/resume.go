@@ -97,7 +97,7 @@ func (u *Runner) amend(ctx context.Context, auth authority.Authority) (*job.Spec
 	if err != nil || was == nil {
 		return nil, err
 	}
-	b, err := jobfile.Marshal(u.spec)
+	b, err := jobfile.Marshal(u.spec.WithoutSecrets())
 	if err == nil {
 		err = checkpoint.WriteFile(filepath.Join(u.dir, rundir.JobFile), b)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
 	"tributary/comm/broker"
+	"tributary/internal/arguments"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -101,6 +103,9 @@ func (u *Runner) Begin(ctx context.Context, dir string) (err error) {
 func (c *Cmd) Prepare(spec *job.Spec) (*Runner, error) {
 	if err := worker.CheckCommand(spec, c.Command); err != nil {
 		return nil, err
+	}
+	if !arguments.IsWhole(spec.Search.Command) { // Messages show the command as it was typed.
+		spec.Search.Command = slices.Concat(spec.Search.Command[:1], c.Command[1:])
 	}
 	if _, err := c.TrialRunner(""); err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
+	"tributary/internal/arguments"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/watch"
@@ -118,5 +119,5 @@ func CommandSuffix(s *job.Spec) string {
 	if !s.Search.RunsCommand() {
 		return ""
 	}
-	return " -- " + shell.Join(s.Search.Command)
+	return " -- " + arguments.Show(s.Search.Command)
 }

@@ -9,6 +9,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
+	"tributary/internal/arguments"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/search"
@@ -39,7 +40,9 @@ func saveBestCommand(prefix string, s *job.Spec, best *search.Row, say func(stri
 		direction = "higher"
 	}
 	say("reported       %s; %s is better", measuredText(&x, best), direction)
-	say("train it with  %s", shell.Join(trial.Arguments(x.Command)))
+	if arguments.IsWhole(x.Command) {
+		say("train it with  %s", shell.Join(trial.Arguments(x.Command)))
+	}
 	return checkpoint.WriteFile(prefix+rundir.BestSettingsFile, append(text, '\n'))
 }
 

@@ -23,7 +23,7 @@ import (
 // picks a new, unique name. If dir already holds a run, the error suggests running command with --resume.
 // It refuses a folder in which the run would replace other files (see [OutputFlags.CheckOutputs]).
 func (f OutputFlags) Create(dir string, s *job.Spec, command string) (string, error) {
-	b, err := jobfile.Marshal(withScaling(s))
+	b, err := jobfile.Marshal(withScaling(s).WithoutSecrets())
 	if err != nil {
 		return "", err
 	}
@@ -48,7 +48,7 @@ func (f OutputFlags) Create(dir string, s *job.Spec, command string) (string, er
 
 // SaveJob replaces the job file of the run in dir.
 func SaveJob(dir string, s *job.Spec) error {
-	b, err := jobfile.Marshal(withScaling(s))
+	b, err := jobfile.Marshal(withScaling(s).WithoutSecrets())
 	if err != nil {
 		return err
 	}
