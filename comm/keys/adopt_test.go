@@ -1,7 +1,9 @@
 package keys_test
 
 import (
+	"bytes"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,7 +11,22 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/comm/broker"
+	"tributary/internal/ports"
 )
+
+// The common log of several brokers names the account, so they would delete a stream that had only been moved.
+func TestReplicatedStoreWithoutKeysIsRefused(t *testing.T) {
+	f, _ := create(t, "127.0.0.1")
+	dir := t.TempDir()
+	port, _ := ports.Free(t, 1)
+	o := broker.Options{Name: "a", StoreDir: dir, Cluster: broker.Cluster{Name: "c", Size: 3, Port: port[0], FixedNames: true}}
+	noError(t, start(t, o).Close())
+	before := contents(t, dir)
+	o.Keys = brokerKeys(f)
+	if _, err := broker.Start(o); !errors.Is(err, broker.ErrOtherKeys) || !maps.EqualFunc(before, contents(t, dir), bytes.Equal) {
+		t.Errorf("got %v, want a refusal that leaves the store as it is", err)
+	}
+}
 
 func TestStoreWithoutKeysOpensWithThem(t *testing.T) {
 	t.Parallel()
