@@ -12,6 +12,8 @@ import (
 type script struct {
 	// Options holds the command-line options, each with its values and without secrets.
 	Options []string `json:"options"`
+	forms   storedForms
+	masked  []string // the options as releases 0.4.0 to 0.10.0 stored them, whose variants are digests of these
 	// Released holds the options as release 0.3.0 stored them. They are only compared with what it has stored.
 	Released []string `json:"released"`
 	// Launch identifies the processes that were started together. It is empty for a process without a launcher.
@@ -47,6 +49,7 @@ type experiment struct {
 	// PerMachine names the options in which those processes differed.
 	PerMachine []string `json:"per_machine,omitempty"`
 
+	forms    storedForms
 	released bool // Release 0.3.0 stored the options.
 }
 
@@ -93,12 +96,18 @@ func (e *experiment) compare(s *script, counted func([]string) []string) string 
 	if digest := optionsDigest(given); digest == optionsDigest(had) || slices.Contains(e.Variants, digest) {
 		return ""
 	}
-	return fmt.Sprintf("it had %s where this run has %s", listMissing(had, given), listMissing(given, had))
+	if s.masked != nil && slices.Contains(e.Variants, optionsDigest(counted(s.masked))) {
+		return ""
+	}
+	return fmt.Sprintf("it had %s where this run has %s", listMissing(had, given, e.forms), listMissing(given, had, s.forms))
 }
 
 // listMissing lists the options that others lacks.
-func listMissing(options, others []string) string {
+func listMissing(options, others []string, forms storedForms) string {
 	own := slices.DeleteFunc(slices.Clone(options), func(option string) bool { return slices.Contains(others, option) })
+	for i, key := range own {
+		own[i] = forms.of(key)
+	}
 	if len(own) > shownOptions {
 		own = append(own[:shownOptions], "…")
 	}
