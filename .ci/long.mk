@@ -135,6 +135,7 @@ DRAWN_MODULES = $(LOOP_MODULES) test_learners test_machines_drawn
 
 python-newest:
 	micromamba create -y -q -p "$(NEWEST_ENV)" -c conda-forge $(NEWEST_PACKAGES)
+	$(NEWEST_ENV)/bin/python -m pip install -q $(foreach pin,$(CURRENT_PYPI),"$(subst ==,>=,$(pin))")
 	$(NEWEST_ENV)/bin/python -c "$(CURRENT_IMPORTS)"
 
 soak-python-newest: build python-newest ## all modules with hundreds of draws and the newest packages; needs micromamba
