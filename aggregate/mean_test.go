@@ -160,7 +160,7 @@ func TestDeps(t *testing.T) {
 	}
 	for _, p := range strings.Fields(string(out)) {
 		ours := strings.HasPrefix(p, "tributary/") && !slices.Contains([]string{"tributary/aggregate", "tributary/aggregate/solve", "tributary/optim", "tributary/layout", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "tributary/role"}, p)
-		if ours || p == "net" || p == "log/slog" || strings.Contains(strings.Split(p, "/")[0], ".") && p != "golang.org/x/sys/cpu" {
+		if ours || p == "net" || p == "log/slog" || strings.Contains(strings.Split(p, "/")[0], ".") && p != "golang.org/x/sys/cpu" && !strings.HasPrefix(p, "github.com/hbollon/go-edlib") {
 			t.Errorf("aggregate depends on %s", p)
 		}
 	}

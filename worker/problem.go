@@ -157,7 +157,7 @@ func (t *Task) checkGraph() error {
 	}
 	for _, c := range t.Schema.Columns {
 		if len(c.Levels) > 0 {
-			return fmt.Errorf("data: column %s has words (%.20q), and %s finds effects between numbers: write it as numbers, or leave it out with data.ignore", dataset.Printable(c.Name), c.Levels[:min(3, len(c.Levels))], t.Spec.Loss.Rule)
+			return fmt.Errorf("data: column %s has words (%.20q), and %s finds effects between numbers: write it as numbers, list it in data.numbers if it holds some, or leave it out with data.ignore", dataset.Printable(c.Name), c.Levels[:min(3, len(c.Levels))], t.Spec.Loss.Rule)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func TestPapersTakeTables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, csv := filepath.Join(t.TempDir(), "table.csv"), "a,b,bit,id,amount,label\n"
+	table, csv := filepath.Join(t.TempDir(), "table.csv"), "a,b,bit,lot,amount,label\n"
 	for i := range 400 {
 		csv += fmt.Sprintf("%d.5,%d.25,%d,%d,%d.5,%d\n", i/2%7, i/2%11, i%2, i/8, i/2%5, i/2%7/4)
 	}
@@ -71,7 +71,7 @@ func trainOnTable(t *testing.T, table, name, kind, arguments string) error {
 			flags.Set = append(flags.Set, set)
 		}
 		for _, column := range d.Columns {
-			source := map[string]string{"list": "id", "auction": "id", "group": "bit", "counterpart": "bit"}[column]
+			source := map[string]string{"list": "lot", "auction": "lot", "group": "bit", "counterpart": "bit"}[column]
 			if column == objective.TargetDomain {
 				flags.Set = append(flags.Set, "data.target="+table)
 				continue

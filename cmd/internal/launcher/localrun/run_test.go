@@ -1,6 +1,7 @@
 package localrun
 
 import (
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,8 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/comm/broker"
+	"tributary/internal/loopback"
 )
 
 func noError(t *testing.T, err error) {
@@ -64,13 +67,11 @@ func TestAccess(t *testing.T) {
 	if err := r.Access(&cli.Broker{}); err == nil || !strings.Contains(err.Error(), "has not recorded its address") {
 		t.Errorf("without an address: %v", err)
 	}
-	noError(t, os.WriteFile(filepath.Join(r.Dir, "token"), []byte("stored\n"), 0o600))
 	for _, c := range []struct {
 		address          string
 		creds, wantCreds string
 		token, wantToken cli.Secret
 	}{
-		{address: "nats://a:1", wantToken: "stored"},
 		{address: "nats://a:1", token: "given", wantToken: "given"},
 		{address: "tls://a:1", wantCreds: filepath.Join(r.Dir, "keys", "operator.creds")},
 		{address: "tls://a:1", creds: "given.creds", wantCreds: "given.creds"},
@@ -83,5 +84,18 @@ func TestAccess(t *testing.T) {
 		if flags.NATS != c.address || flags.Creds != c.wantCreds || flags.Token != c.wantToken {
 			t.Errorf("%+v: got %+v", c, flags)
 		}
+	}
+
+	at := netip.MustParseAddrPort("127.0.0.1:1")
+	record, err := loopback.Create(broker.Records(rundir.StoreOfRun(r.Dir)), at)
+	noError(t, err)
+	defer record.Close()
+	noError(t, record.Set("stored"))
+	noError(t, os.WriteFile(filepath.Join(r.Dir, rundir.BrokersFile), []byte("nats://"+at.String()), 0o600))
+	var flags cli.Broker
+	flags.Token = "of another cluster"
+	noError(t, r.Access(&flags))
+	if token, err := loopback.Token(at, flags.Records); token != "stored" || flags.Token != "" {
+		t.Errorf("with the run's own token: got %q, %v and %+v", token, err, flags)
 	}
 }
