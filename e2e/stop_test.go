@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"tributary/client"
 	"tributary/comm"
@@ -101,8 +102,8 @@ func TestDrainOfHaltedJob(t *testing.T) {
 	r.until("the job finishes", func(s *watch.Status) bool { return s.State == watch.Finished && s.Step == 40 })
 }
 
-// TestSubmitSavesStoppedJob: submit -o warns if the model that it saves is not that of the job's last step.
-func TestSubmitSavesStoppedJob(t *testing.T) {
+// TestSubmitFailsAfterAStop: submit -o saves only the model of the job's last step.
+func TestSubmitFailsAfterAStop(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, smallJob(t, "name=j", "servers=1", "workers=1", "steps=1000000"))
 	file := filepath.Join(t.TempDir(), "model.safetensors")
@@ -110,9 +111,9 @@ func TestSubmitSavesStoppedJob(t *testing.T) {
 	r.workers()
 	r.atStep(1)
 	r.ps(0, "is stopped", "stop", "j")
-	want := fmt.Sprintf(`warning: job "j" was stopped at step %d of 1000000, before its end`, r.status().Step)
-	if out := submit.succeeds(); !strings.Contains(out, want) || !exists(file) {
-		t.Errorf("want %q and the model's file:\n%s", want, out)
+	want := fmt.Sprintf(`job "j" was stopped at step %d of 1000000, before its end`, r.status().Step)
+	if code, _ := submit.exits(time.Minute); code != 1 || !strings.Contains(submit.output(), want) || exists(file) {
+		t.Errorf("got the status %d, want 1, %q and no model file:\n%s", code, want, submit.output())
 	}
 }
 

@@ -35,7 +35,7 @@ var changeable = map[string]effect{
 	"embeddings.*.hyper.lr": onTraining, "embeddings.*.expire": onTraining,
 	"federated.fraction_train": onTraining, "federated.min_train_nodes": onTraining, "federated.invite": onTraining,
 	"federated.fraction_evaluate": onTraining, "federated.min_evaluate_nodes": onTraining, "federated.min_available_nodes": onTraining,
-	"federated.max_delta": onTraining, "federated.max_examples": onTraining, "federated.config": onTraining, "federated.steered": onTraining,
+	"federated.all_sites": onTraining, "federated.max_delta": onTraining, "federated.max_examples": onTraining, "federated.config": onTraining, "federated.steered": onTraining,
 	"federated.local.lr": onTraining, "federated.local.schedule": onTraining, "federated.local.epochs": onTraining,
 	"secure_sum.roster": onTraining, "round_aggregate": onTraining,
 }

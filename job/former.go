@@ -51,6 +51,7 @@ var formerDefaults = []formerDefault{
 	{"federated.min_available_nodes", FixedDefaults, func(s *Spec, old *Record) {
 		swap(&s.Federated.MinAvailableNodes, 0, old.Spec.Federated.MinAvailableNodes, 2)
 	}},
+	{"federated.all_sites", FixedDefaults, func(s *Spec, old *Record) { swap(&s.Federated.AllSites, true, old.Spec.Federated.AllSites, false) }},
 	{"checkpoint.every", FixedDefaults, func(s *Spec, old *Record) {
 		if s.HasRegisteredClients() {
 			swap(&s.Checkpoint.Every, 1, old.Spec.Checkpoint.Every, DefaultCheckpointRounds)

@@ -1,8 +1,11 @@
 package ledger
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
-// Study summarizes the rounds of a federated job. A rollback keeps its counts. Copies of a state share its slices.
+// Study summarizes the rounds of a federated job. A rollback keeps its counts. Copies of a state share its slices and maps.
 type Study struct {
 	Failed   uint64 `json:"failed,omitempty"`   // clients that returned no update
 	Rejected uint64 `json:"rejected,omitempty"` // updates that were invalid
@@ -13,6 +16,8 @@ type Study struct {
 	// each client number, which is set if its current holder is one of them.
 	TookPart    int    `json:"took_part,omitempty"`
 	Contributed []byte `json:"contributed,omitempty"`
+	// Failing counts, by client number, the rounds in a row of this timeline in which a registered client has failed.
+	Failing map[int]int `json:"failing,omitempty"`
 	// Former lists the latest of those clients that have lost their number, so that they count once if they get another.
 	Former []string `json:"former,omitempty"`
 	// Banned lists the latest names that an operator has removed.
@@ -34,6 +39,21 @@ func (s *Study) HasContributed(number int) bool {
 func (s *Study) flip(number int) {
 	s.Contributed = slices.Concat(s.Contributed, make([]byte, max(0, number/8+1-len(s.Contributed))))
 	s.Contributed[number/8] ^= 1 << (number % 8)
+}
+
+// setFailing sets a client's count in a copy of s.Failing.
+func (s *Study) setFailing(number, rounds int) {
+	if s.Failing[number] == rounds {
+		return
+	}
+	next := map[int]int{}
+	maps.Copy(next, s.Failing)
+	if next[number] = rounds; rounds == 0 {
+		delete(next, number)
+	}
+	if s.Failing = next; len(next) == 0 {
+		s.Failing = nil
+	}
 }
 
 // readmit marks the new number of a client that has contributed under another.
@@ -67,12 +87,19 @@ func (s *State) studyAfter(d *Decision) Study {
 	case d.Kind == Begin:
 		same := d.Step == s.Next // The round before an earlier checkpoint has had its answer.
 		x.Empty, x.Unanswered, x.Ends = 0, x.Unanswered && same, x.Ends && same
+		x.Failing = nil
 	case d.Kind == Close && s.Round != nil:
 		if x.Unanswered = d.Steered; len(s.Round.Clients) > 0 {
 			x.Empty++
 		}
+		for _, rank := range slices.Concat(d.Failed, d.Rejected) {
+			if number := s.Round.Client(rank); s.ClientName(number) != "" {
+				x.setFailing(number, x.Failing[number]+1)
+			}
+		}
 		for _, rank := range d.Updated() {
 			x.Empty = 0
+			x.setFailing(s.Round.Client(rank), 0)
 			if number := s.Round.Client(rank); s.ClientName(number) == d.Ranks[rank].Worker && !x.HasContributed(number) {
 				x.TookPart++
 				x.flip(number)
@@ -85,6 +112,7 @@ func (s *State) studyAfter(d *Decision) Study {
 	case d.Kind == Finish:
 		x.Unanswered, x.Ends = false, false
 	case d.Kind == Register && r != nil:
+		x.setFailing(r.Number, 0)
 		if s.ClientName(r.Number) == r.Name && x.HasContributed(r.Number) {
 			x.flip(r.Number)
 			x.Former = last(x.Former, r.Name, maxBanned)

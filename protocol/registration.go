@@ -17,6 +17,8 @@ type Registration struct {
 	MinEvaluate      int
 	// Needed is the number of updates without which no round commits. It is 0 if rounds skip the clients that fail.
 	Needed int
+	// AllSites makes the first round wait for all clients, and halts the job if one of them keeps failing.
+	AllSites bool
 }
 
 // HasRegisteredClients reports whether each client of the job is a process with its own data.

@@ -8,6 +8,9 @@ import (
 // TooManyExamples is the failure of a client that has more examples than its job allows. No later round mends it.
 const TooManyExamples = "above federated.max_examples"
 
+// MaxSiteFailures is the number of rounds in a row in which a site may fail, if its job needs all sites. The job then halts.
+const MaxSiteFailures = 10
+
 // RetryPatience is how long a site may keep failing in a round that cannot end without it. The job then halts.
 const RetryPatience = 10 * time.Minute
 

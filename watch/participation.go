@@ -12,6 +12,8 @@ type Participation struct {
 	TookPart int    `json:"took_part"`       // the registered clients of which a round has counted an update
 	Failed   uint64 `json:"failed"`          // invitations that ended without an update
 	Rejected uint64 `json:"rejected"`        // updates that were not finite or too large
+	// Missing names the sites that have not taken part, in a job that needs all of them.
+	Missing []string `json:"missing,omitempty"`
 }
 
 // String returns the counts as one line.

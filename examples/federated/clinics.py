@@ -11,7 +11,7 @@ import torch
 
 import tributary
 
-JOB: dict = {"strategy": "FedAdam", "federated": {"clients": 2, "min_available_nodes": 2, "rounds": 20, "local": {"lr": 0.1}}}
+JOB: dict = {"strategy": "FedAdam", "federated": {"clients": 2, "rounds": 20, "local": {"lr": 0.1}}}
 
 
 def load_data(number: int) -> torch.utils.data.DataLoader:

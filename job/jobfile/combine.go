@@ -180,6 +180,7 @@ func combine(base *job.Spec, file []setting, assignments []string, flag string, 
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
+	settleAllSites(c.Spec, c.Given)
 	return c, nil
 }
 

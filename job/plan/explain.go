@@ -39,6 +39,9 @@ func (p *Pipeline) Explain() string {
 	if s.HasRegisteredClients() {
 		row("job", "%s: %d rounds with up to %d registered clients, each on its own data; a round opens when %d are connected, and invites up to %d",
 			s.Name, p.Steps/p.Phases, p.Clients, p.Registration.MinAvailable, p.Ranks)
+		if p.Registration.AllSites {
+			row("sites", "round 1 waits for all %d, and the job fails if one of them keeps failing", p.Clients)
+		}
 	} else if s.IsPrivate() {
 		row("job", "%s: %d rounds; each samples up to %d of %d clients; %d workers at the start serve them", s.Name, p.Steps, p.Ranks, p.Clients, s.Workers)
 	} else if s.Draws() {

@@ -16,6 +16,7 @@ func registration(s *job.Spec) protocol.Registration {
 	f, quorum := &s.Federated, s.Closing.Quorum
 	r := protocol.Registration{MinAvailable: max(cmp.Or(f.MinAvailableNodes, f.Clients), quorum), FractionTrain: f.FractionTrain, MinTrain: max(f.MinTrainNodes, quorum),
 		Invite: f.Invite, FractionEvaluate: f.FractionEvaluate, MinEvaluate: f.MinEvaluateNodes}
+	r.AllSites = s.NeedsAllSites()
 	if s.Evaluators() == 0 {
 		r.FractionEvaluate = 0
 	}

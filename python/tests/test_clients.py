@@ -149,13 +149,12 @@ class Clients(ClusterCase):
         tributary.submit("fewer", Regression(0), federated=federated(2, 3))
         with self.assertRaisesRegex(tributary.Invalid, "--set federated.steered=true"):
             tributary.steer("fewer", Hooks())
-        with self.assertLogs("tributary", "WARNING"):
-            staying, leaving = self.start("fewer", Regression(0), 0), self.start("fewer", Leaving(1), 1)
-            self.assertIsInstance(leaving.exception(100), tributary.Invalid)
-            self.cluster.ps("remove", "fewer", "site-1")
-            until(lambda: "--set federated.min_available_nodes=1" in self.cluster.ps("status", "fewer"))
-            self.cluster.ps("stop", "fewer")
-            staying.result(100)
+        staying, leaving = self.start("fewer", Regression(0), 0), self.start("fewer", Leaving(1), 1)
+        self.assertIsInstance(leaving.exception(100), tributary.Invalid)
+        self.cluster.ps("remove", "fewer", "site-1")
+        until(lambda: "--set federated.min_available_nodes=1" in self.cluster.ps("status", "fewer"))
+        self.cluster.ps("stop", "fewer")
+        self.assertIsInstance(staying.exception(100), tributary.Stopped)
         self.cluster.ps("resume", "fewer", "--set", "federated.min_available_nodes=1", "--set", "federated.steered=true")
         steering = in_thread(tributary.steer, "fewer", Hooks())
         self.assertEqual((self.start("fewer", Regression(0), 0).result(100)[2], steering.result(100)[2]), (7 + 3 * 3, 7 + 3 * 3))
@@ -254,11 +253,10 @@ class Clients(ClusterCase):
         tributary.submit("replaced", Regression(0), federated=federated(2, 10**6))
         old = self.start("replaced", Regression(0), 0)
         until(lambda: "site-0" in str(self.cluster.decisions("replaced")))
-        with self.assertLogs("tributary", "WARNING") as logs:
-            new = in_thread(tributary.run_client, "replaced", Stopping(0), name="site-0", replace=True)
-            self.assertIsInstance(old.exception(100), tributary.TributaryError)
-            self.assert_same(self.start("replaced", Regression(1), 1).result(100), new.result(100))
-        self.assertEqual(sum("was stopped before its last round" in line for line in logs.output), 2)
+        new = in_thread(tributary.run_client, "replaced", Stopping(0), name="site-0", replace=True)
+        self.assertIsInstance(old.exception(100), tributary.TributaryError)
+        for site in self.start("replaced", Regression(1), 1), new:
+            self.assertRaisesRegex(tributary.Stopped, "was stopped before its last round", site.result, 100)
 
     def test_page(self):
         """The Python blocks of the pages on federated jobs and nodes, with the data and the functions that a reader has."""

@@ -210,7 +210,7 @@ class Steering(unittest.TestCase):
         self.start_cluster()
         seen, sites = [], self.steer_until_killed(self.folder())
         self.assertIn("is stopped at step 3", self.cluster.ps("stop", "j"))
-        self.assertEqual([site.wait(200) for site in sites], [0, 0, 0])
+        self.assertEqual([site.wait(200) for site in sites], [1, 1, 1])
         self.cluster.kill("ps-1")
         self.cluster.serve("ps-1")
         until(lambda: "resumes" in self.cluster.ps("resume", "j"))

@@ -94,14 +94,12 @@ class QuantizedBase(unittest.TestCase):
         model.adapter.bias.requires_grad_(False)
         self.assertEqual(set(self.export(self.train(model)[0])), {"adapter.weight"})
 
-    def test_export_without_a_checkpoint_warns(self):
+    def test_export_without_a_checkpoint_fails(self):
         model = Adapted()
         with contextlib.closing(tributary.Optimizer(model, next(NAMES), steps=9, nats=self.cluster.nats)) as opt:
             job = opt.job
         self.cluster.ps("stop", job)
-        with self.assertLogs("tributary", "WARNING") as logs:
-            self.assertEqual(set(self.export(job)), ADAPTERS)
-        self.assertIn("will lack the quantized base", logs.output[0])
+        self.assertRaisesRegex(tributary.TributaryError, "lacks the quantized base", self.export, job)
 
     def test_module_with_a_trained_parameter_is_no_base(self):
         model = Adapted()

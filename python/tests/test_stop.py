@@ -158,13 +158,11 @@ class Stop(unittest.TestCase):
 
         for job in "hung", "whole":
             tributary.submit(job, Regression(0), federated=federated(1, 4), nats=self.cluster.nats)
-        with self.assertLogs("tributary") as logs:
-            site = in_thread(run, "hung", Hanging)
-            until(hangs.is_set)
-            self.assertIn("stopped at step 2 of 4", self.cluster.ps("stop", "hung"))
-            released.set()
-            site.result(100)
-        self.assertRegex(str(logs.output), "after tributary resume, start this client again")
+        site = in_thread(run, "hung", Hanging)
+        until(hangs.is_set)
+        self.assertIn("stopped at step 2 of 4", self.cluster.ps("stop", "hung"))
+        released.set()
+        self.assertRaisesRegex(tributary.Stopped, "after tributary resume hung, start this client again", site.result, 100)
         self.cluster.ps("resume", "hung")
         np.testing.assert_equal(run("hung", Regression), run("whole", Regression))
 

@@ -112,7 +112,8 @@ class Study(ClusterCase):
         with self.assertLogs("tributary"):
             _, running, _ = self.start_failing("secure-stop", self.needing_all["secure"])
             self.cluster.ps("stop", "secure-stop")
-            self.finish(running, 1)
+            for site in running:
+                self.assertIsInstance(site.exception(100), tributary.Stopped)
 
     def test_a_site_that_never_delivered_halts_the_job(self):
         tributary.submit("secure-new", Site(), federated=federated(3, 3), **self.needing_all["secure"])

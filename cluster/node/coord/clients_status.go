@@ -71,7 +71,9 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 		w.Hint = "Registered, but not connected: " + watch.List(w.Names) + ". "
 	}
 	tooFewRegistered := x.cfg.Registration.MinAvailable > len(x.numbers)
-	if n := x.available(); (tooFewRegistered || n >= x.cfg.Patience.Quorum) && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
+	if x.awaitsAll() {
+		w.Hint += x.describeStart()
+	} else if n := x.available(); (tooFewRegistered || n >= x.cfg.Patience.Quorum) && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
 		w.Hint += fmt.Sprintf("To continue with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
 	}
 	if x.cfg.Own {
@@ -85,7 +87,7 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 
 // forClients returns the wait for enough connected clients, without names or advice.
 func (x *clients) forClients(now time.Duration) *watch.Wait {
-	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), x.cfg.Registration.MinAvailable)}
+	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), x.needed())}
 	if x.short != 0 {
 		w.Seconds = (now - x.short).Seconds()
 	}

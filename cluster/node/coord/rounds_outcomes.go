@@ -101,6 +101,9 @@ func (rs *roundState) closeOrHalt(d *ledger.Decision) *ledger.Decision {
 		reasons[cmp.Or(why, watch.TooLate)]++
 		listFailure(d, rank, why)
 	}
+	if halt := rs.haltForFailingSite(d); halt != nil {
+		return halt
+	}
 	study := &rs.led.Study
 	allSitesFailed := rs.cfg.HasRegisteredClients() && study.TookPart == 0 && study.Failed+study.Rejected > 0
 	never := d.Step+1 == rs.cfg.Steps && (uint64(study.Empty) == d.Step || allSitesFailed)

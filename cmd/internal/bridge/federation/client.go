@@ -25,13 +25,14 @@ type siteFiles struct {
 }
 
 type clientRequest struct {
-	Name     string     `json:"name"`      // of the job
-	Worker   string     `json:"worker"`    // the client's name
-	Client   *int       `json:"client"`    // the client ID that the parent asks for, if any
-	Replace  bool       `json:"replace"`   // takes over from a process with the same name
-	SiteKeys *siteFiles `json:"site_keys"` // for a secure sum
-	StateDir string     `json:"state_dir"` // the folder for the client's states
-	Corrects bool       `json:"corrects"`  // The parent can apply a [correction] to its client.
+	Name      string     `json:"name"`       // of the job
+	Worker    string     `json:"worker"`     // the client's name
+	Client    *int       `json:"client"`     // the client ID that the parent asks for, if any
+	Replace   bool       `json:"replace"`    // takes over from a process with the same name
+	SiteKeys  *siteFiles `json:"site_keys"`  // for a secure sum
+	StateDir  string     `json:"state_dir"`  // the folder for the client's states
+	ResetLost bool       `json:"reset_lost"` // The client starts with an empty state if it has lost its own.
+	Corrects  bool       `json:"corrects"`   // The parent can apply a [correction] to its client.
 }
 
 // runClient joins a federated job as one client, whose code runs in the parent, and writes the final parameters to
@@ -55,7 +56,7 @@ func (p *parent) runClient(ctx context.Context, q *clientRequest) (r attach.None
 		StepTimeout: p.StepTimeout, OnStall: p.Monitor.OnStall,
 		Open: func(rec *job.Record, terms *plan.Worker) (worker.Site, error) {
 			if q.StateDir != "" {
-				p.states = newSiteStates(q.StateDir, rec.Name, uint64(rec.SubmissionID()), p.Name, p.Conn.Warn)
+				p.states = newSiteStates(q, uint64(rec.SubmissionID()), p.Name)
 			}
 			if err := p.checkJob(ctx, rec); err != nil {
 				return nil, err
@@ -84,7 +85,7 @@ func (p *parent) runClient(ctx context.Context, q *clientRequest) (r attach.None
 	if res.Ended == watch.Stopped && res.BudgetSpent {
 		p.Conn.Warn(fmt.Sprintf("job %q has ended before its last round, because its privacy budget is spent", q.Name))
 	} else if res.Ended == watch.Stopped {
-		p.Conn.Warn(fmt.Sprintf("job %q was stopped before its last round; after tributary resume, start this client again", q.Name))
+		return r, fmt.Errorf("%w before its last round; after tributary resume %s, start this client again", client.ErrStopped, q.Name)
 	}
 	return r, nil
 }

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"tributary/cmd/internal/bridge/training"
+	"tributary/cmd/internal/local/rundir"
 	"tributary/worker"
 )
 
@@ -18,6 +20,8 @@ import (
 type statePaths struct {
 	Read  string `json:"read,omitempty"`  // empty if the client has no state yet
 	Write string `json:"write,omitempty"` // empty unless the call may change the state
+	// Lost says that the client has trained before, and that a state which it had then is missing.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // clientStates manages the files behind client_state(). This process does that, and not the parent, because it also
@@ -137,26 +141,43 @@ func (s *simulatedStates) Save(round uint64, saveRun func() error) error {
 
 // siteStates holds the states of the one client at a real site.
 type siteStates struct {
-	folder stateFolder
-	warn   func(string)
-	begun  bool // This process has had a call.
-	lost   bool // An earlier process has trained for this site, and the folder has no state of it.
+	folder    stateFolder
+	resetLost bool // see [clientRequest]
+	begun     bool // This process has had a call.
+	lost      bool // An earlier process has trained for this site, and did so with another folder.
 }
 
-// newSiteStates returns the states of a site within the folder root. A resubmitted job starts without states.
-func newSiteStates(root, job string, submission uint64, site string, warn func(string)) *siteStates {
-	return &siteStates{folder: stateFolder(filepath.Join(root, job+"-"+training.SubmissionText(submission), site)), warn: warn}
+// newSiteStates returns the states of a site within the folder that q names. A resubmitted job starts without states.
+func newSiteStates(q *clientRequest, submission uint64, site string) *siteStates {
+	folder := filepath.Join(q.StateDir, q.Name+"-"+training.SubmissionText(submission), site)
+	return &siteStates{folder: stateFolder(folder), resetLost: q.ResetLost}
+}
+
+// begunMark is an empty file in the folder with which a site has trained. It shows that a site without states has not
+// needed one so far.
+const begunMark = "begun"
+
+// open finds out whether the site's states are lost. Otherwise it leaves the [begunMark].
+func (s *siteStates) open(hasTrained bool) error {
+	mark := filepath.Join(string(s.folder), begunMark)
+	newest, err := s.folder.newest(math.MaxUint64)
+	s.begun = true
+	s.lost = newest.round == 0 && hasTrained && !rundir.Exists(mark) && !s.resetLost
+	if err != nil || s.lost {
+		return err
+	}
+	return cmp.Or(os.MkdirAll(string(s.folder), 0o700), os.WriteFile(mark, nil, 0o600))
 }
 
 func (s *siteStates) begin(c worker.SiteCall, trains bool) (*statePaths, error) {
 	h := c.History
 	if !s.begun {
-		newest, err := s.folder.newest(math.MaxUint64)
-		if err != nil {
+		if err := s.open(h.Contributed); err != nil {
 			return nil, err
 		}
-		s.begun = true
-		s.lost = newest.round == 0 && h.Contributed
+	}
+	if s.lost {
+		return &statePaths{Lost: true}, nil
 	}
 	err := s.folder.remove(func(f stateFile) bool {
 		rolledBack := f.generation != h.Generation && f.round > h.Base
@@ -171,11 +192,6 @@ func (s *siteStates) begin(c worker.SiteCall, trains bool) (*statePaths, error) 
 // commit syncs at once, because the servers may take a checkpoint as soon as they have the update.
 func (s *siteStates) commit(c worker.SiteCall) error {
 	d := s.folder
-	if s.lost {
-		s.lost = false
-		s.warn(fmt.Sprintf("this site has trained before, but client_state() starts empty in round %d: "+
-			"to keep it over a restart, pass the same state=FOLDER to run_client each time", c.Round))
-	}
 	if err := syncPaths(d.draft()); err != nil {
 		return err
 	}

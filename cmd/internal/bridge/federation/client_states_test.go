@@ -73,9 +73,9 @@ func TestSimulatedStatesFollowTheSaves(t *testing.T) {
 }
 
 func TestSiteStatesFollowRollbacks(t *testing.T) {
-	root, warnings := t.TempDir(), 0
+	q := &clientRequest{StateDir: t.TempDir(), Name: "job"}
 	start := func(submission uint64) *siteStates {
-		return newSiteStates(root, "job", submission, "a", func(string) { warnings++ })
+		return newSiteStates(q, submission, "a")
 	}
 	first := worker.SiteHistory{Generation: 1}
 	second := worker.SiteHistory{Generation: 2, Base: 2, Oldest: 2, Contributed: true}
@@ -97,12 +97,18 @@ func TestSiteStatesFollowRollbacks(t *testing.T) {
 			t.Errorf("call %d finds %q, want %q", i, got, x.want)
 		}
 	}
-	if files, _ := start(7).folder.list(); !slices.Equal(files, []stateFile{{2, 1}, {4, 2}, {5, 2}}) || warnings != 0 {
-		t.Errorf("the site keeps %v after %d warnings", files, warnings)
+	if files, _ := start(7).folder.list(); !slices.Equal(files, []stateFile{{2, 1}, {4, 2}, {5, 2}}) {
+		t.Errorf("the site keeps %v", files)
 	}
+	for range 2 { // A restart does not make the site forget its loss.
+		if paths, err := start(8).begin(worker.SiteCall{Round: 6, History: second}, true); err != nil || !paths.Lost {
+			t.Errorf("a site without its states gets %+v, %v", paths, err)
+		}
+	}
+	q.ResetLost = true
 	other := start(8)
 	stateCall(t, other, worker.SiteCall{Round: 6, History: second}, true)
-	if got := stateCall(t, other, worker.SiteCall{Round: 7, History: second}, true); got != " 6" || warnings != 1 {
-		t.Errorf("another submission finds %q after %d warnings, want only its own round after one", got, warnings)
+	if got := stateCall(t, other, worker.SiteCall{Round: 7, History: second}, true); got != " 6" {
+		t.Errorf("another submission finds %q, want only its own round", got)
 	}
 }

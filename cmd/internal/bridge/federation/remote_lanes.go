@@ -14,6 +14,7 @@ import (
 	"tributary/internal/pieces"
 	"tributary/job"
 	"tributary/measure"
+	"tributary/round"
 	"tributary/sim/federated"
 	"tributary/worker"
 )
@@ -27,6 +28,7 @@ type remoteSites struct {
 	params int
 	// collects is true if the hook aggregate needs each site's result.
 	collects bool
+	failures siteFailures
 	// calls ends all calls when one of them has ended the run. Otherwise the round would wait for the unreachable sites first.
 	calls context.Context
 	fail  context.CancelCauseFunc
@@ -86,6 +88,7 @@ func (s *remoteSites) collect(c call, examples float64, trained []float32, attac
 func (s *remoteSites) judge(method string, c worker.SiteCall, err error) error {
 	var failed *worker.SiteError
 	var out *federated.LeftOut
+	tooOften := method == "fit" && s.failures.noteFit(c.Client, err != nil)
 	switch {
 	case err == nil, errors.Is(err, federated.ErrLate):
 		return err
@@ -98,6 +101,9 @@ func (s *remoteSites) judge(method string, c worker.SiteCall, err error) error {
 	}
 	where := fmt.Sprintf("%s of site %q in round %d", method, s.names[c.Client], c.Round)
 	switch {
+	case out != nil && tooOften:
+		err = fmt.Errorf("%s has failed, as in the %d rounds before: %v; pass resume=True to continue, with that site in absent= to do without it",
+			where, round.MaxSiteFailures-1, out)
 	case out != nil && s.parent.spec.OnBad == "null":
 		s.parent.Conn.Warn(fmt.Sprintf("%s is left out: %v", where, out))
 		return out
@@ -190,8 +196,8 @@ func (l *remoteLane) call(ctx context.Context, c call, params []float32) (callRe
 	if err != nil {
 		return callResult{}, fmt.Errorf("%w: %w", sitelink.ErrBadReply, err)
 	}
-	if reply.LostState && terms.trains {
-		s.parent.Conn.Warn(fmt.Sprintf("site %q has lost its client_state(), which starts empty in round %d: it needs the same state=FOLDER in each run_client", s.names[c.Client], c.Round))
+	if reply.LostState && reply.Stored {
+		s.parent.Conn.Warn(fmt.Sprintf("site %q had lost its client_state(), and has reset it in round %d", s.names[c.Client], c.Round))
 	}
 	if reply.Failed || !terms.trains {
 		return reply.callResult, reply.err()

@@ -69,8 +69,9 @@ func (s *siteStates) beginRemote(states remoteStates) (_ *statePaths, lost bool,
 		}
 		return !slices.Contains(states.Keep, nameOfState(f))
 	})
-	s.lost = states.Read != (stateName{}) && paths.Read == ""
-	return &paths, s.lost, err
+	lost = states.Read != (stateName{}) && paths.Read == ""
+	paths.Lost = lost && !s.resetLost
+	return &paths, lost, err
 }
 
 // commitRemote keeps the state that the parent has written in a call.

@@ -15,7 +15,7 @@ func TestRemoteStates(t *testing.T) {
 		}
 	}
 	dir, quiet := t.TempDir(), func(string) {}
-	script, site := newSimulatedStates(dir, quiet), newSiteStates(t.TempDir(), "study", 7, "north", quiet)
+	script, site := newSimulatedStates(dir, quiet), newSiteStates(&clientRequest{StateDir: t.TempDir(), Name: "study"}, 7, "north")
 	// train appends a letter to the site's state, and returns the result and the rounds of the site's files before.
 	train := func(round uint64, letter string) (state string, rounds []uint64) {
 		states, err := script.forSite(0, round, true)

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -83,6 +84,7 @@ func (s *siteServer) admit(ctx context.Context, c *federated.Custom) (err error)
 		s.parent.Conn.Warn("under run_server, encoding rounds the values as in simulate, but they travel as float32: to save traffic, use tributary.submit")
 	}
 	s.params = len(c.Initial)
+	s.failures.needsAll = spec.Federated.AllSites
 	c.Reachable = func(site int) bool { return s.hub.Reachable(site) } // The hub exists before the first round.
 	rec := *c.Record
 	rec.Spec = spec
@@ -155,13 +157,16 @@ func (s *siteServer) openLanes(states *simulatedStates, _ int) (lanes []federate
 }
 
 // noteRound implements [clientHost].
-func (s *siteServer) noteRound(x *watch.Round) { s.reporter.noteRound(x, s.names) }
+func (s *siteServer) noteRound(x *watch.Round) {
+	s.reporter.noteRound(x, s.names)
+	s.failures.noteRound(x)
+}
 
 // leave implements [clientHost].
 func (s *siteServer) leave(err error) error {
 	if err == nil {
 		s.reporter.noteEnd()
-		err = s.offerFinal()
+		err = cmp.Or(s.offerFinal(), s.failures.checkEnd(s.names, s.request.Absent))
 	} else if cause := context.Cause(s.calls); cause != nil {
 		err = cause // The other lanes only repeat it.
 	}

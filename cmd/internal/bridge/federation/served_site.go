@@ -93,7 +93,7 @@ func (s *servedSite) open(ctx context.Context, q *clientRequest, text []byte) er
 	run, number := s.link.Seat()
 	s.number = number
 	if q.StateDir != "" {
-		s.states = newSiteStates(q.StateDir, q.Name, run, p.Name, p.Conn.Warn)
+		s.states = newSiteStates(q, run, p.Name)
 	}
 	s.lanes, err = newLanes(p, 1, pipe.Layout.P)
 	return err

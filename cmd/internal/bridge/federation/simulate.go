@@ -115,6 +115,7 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 	if err := host.admit(ctx, &custom); err != nil {
 		return r, err
 	}
+	p.spec.Federated.AllSites = false // The host has taken it, and a study's folder does not record it.
 	resumes := q.Simulation.Resume && rundir.Exists(filepath.Join(q.Simulation.Dir, rundir.JobFile))
 	s := &study{dir: q.Simulation.Dir, spec: p.spec, resumes: resumes, experiment: q.Simulation.Experiment, warn: p.Conn.Warn}
 	s.experiment.hooks = rundir.Hooks{Class: q.Simulation.HooksClass, Methods: q.Hooks}

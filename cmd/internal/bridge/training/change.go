@@ -57,6 +57,8 @@ func editOf(rec *job.Record, spec *job.Spec, named json.RawMessage) (e edit, kep
 			if undone = append(undone, c.Reversed()); c.NamedIn(named) {
 				kept = append(kept, c.Reversed())
 			}
+		case path == "federated.all_sites" && !spec.Federated.AllSites: // It follows from the fields that the script names.
+			e.changes = append(e.changes, c)
 		case c.NamedIn(named) || strings.HasPrefix(path, "embeddings."): // A script always describes its tables in full.
 			e.changes = append(e.changes, c)
 		}

@@ -104,7 +104,11 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 	if err != nil {
 		return err
 	}
-	return c.report(o, rec, task)
+	if err := c.report(o, rec, task); err != nil || opened || files.Plan.BaseBytes == 0 {
+		return err
+	}
+	return fmt.Errorf("the file has only the trained tensors and lacks the quantized base, because job %q has no readable checkpoint of this step: "+
+		"load it over the base in your script, or train the job further and export it again", rec.Name)
 }
 
 // takeSaved is [ModelCmd.take] for a job whose run has ended or is stalled.
@@ -269,9 +273,6 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 	patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
 	defer patience.End()
 	sayAbsent(patience, link, a, files.Record)
-	if files.Plan.BaseBytes > 0 {
-		cli.Waiting(fmt.Sprintf("warning: the file will lack the quantized base of job %q, because the job has no readable checkpoint of this step", c.Job))
-	}
 	if task == nil && results.Streams(files.Record) {
 		cli.SaveMemory()
 		return results.Export(patience, link, files.Plan, files.Record, c.Out, readProgress(patience))

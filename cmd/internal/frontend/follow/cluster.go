@@ -13,6 +13,7 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/watch"
@@ -86,8 +87,22 @@ func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Reco
 // NoTimeout is the timeout of a command that waits as long as its job runs.
 const NoTimeout = 365 * 24 * time.Hour
 
-// UntilEnded prints the progress of the job rec to out until the job finishes or is stopped. It returns an error if the
-// job halts or ctx is canceled, and keeps waiting through server failures.
+// checkComplete returns an error unless the job, which has ended with the status s, has all its steps and sites.
+func checkComplete(rec *job.Record, s *watch.Status) error {
+	name := shell.Quote(rec.Name)
+	switch p := s.Participation; {
+	case s.State == watch.Stopped && !s.BudgetSpent:
+		return fmt.Errorf("job %q was stopped at step %d of %d, before its end (%s): resume it, or save its unfinished model with tributary model %s",
+			rec.Name, s.Step, s.Steps, s.Reason, name)
+	case p != nil && len(p.Missing) > 0:
+		return fmt.Errorf("job %q has finished without any update from %s: read the log there, or save the model of the other sites with tributary model %s",
+			rec.Name, watch.List(p.Missing), name)
+	}
+	return nil
+}
+
+// UntilEnded prints the progress of the job rec to out until the job ends. It returns an error if the job halts, is
+// stopped early or lacks a site that it needs, or if ctx is canceled. It keeps waiting through server failures.
 func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Writer) error {
 	show := NewProgress(true)
 	show.out = out
@@ -101,13 +116,11 @@ func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Wri
 		case s.State == "halted":
 			return fmt.Errorf("job %q halted: %s", rec.Name, s.Reason)
 		case s.Ended():
-			if show.Done(&s); s.State == watch.Stopped {
-				fmt.Fprintf(out, "warning: job %q was stopped at step %d of %d, before its end: %s\n", rec.Name, s.Step, s.Steps, s.Reason)
-			}
+			show.Done(&s)
 			for _, text := range siteWarnings(rec, &s) {
 				fmt.Fprintln(out, "warning:", text)
 			}
-			return nil
+			return checkComplete(rec, &s)
 		}
 		show.Status(&s)
 		select {
