@@ -319,3 +319,37 @@ func TestTooLong(t *testing.T) {
 		t.Errorf("CAS = %v; want ErrBadOp with both sizes", err)
 	}
 }
+
+// A store that loses its last messages gets back a lease that had been released.
+func TestLeaseOfATruncatedStoreExpires(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	a := open(t, b.connect(t), authority.JetStreamOptions{})
+	blocks := func() []string {
+		paths, _ := filepath.Glob(filepath.Join(b.o.StoreDir, "jetstream/*/streams/*/msgs/*.blk"))
+		return paths
+	}
+	cas(t, a, authority.Op{Key: "kept"})
+	lease, err := a.Lease(t.Context(), "name", nil, 2*time.Second)
+	if err != nil || len(blocks()) != 1 {
+		t.Fatalf("%v, with the blocks %v", err, blocks())
+	}
+	block := blocks()[0]
+	earlier, err := os.ReadFile(block)
+	if err = errors.Join(err, lease.Release(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	b.stop()
+	if err := os.WriteFile(block, earlier, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.start()
+	a = open(t, b.connect(t), authority.JetStreamOptions{})
+	poll(t, "the lease has expired", func() bool {
+		_, err := a.Get(t.Context(), "name")
+		return errors.Is(err, authority.ErrNotFound)
+	})
+	if _, err := a.Get(t.Context(), "kept"); err != nil {
+		t.Error(err)
+	}
+}

@@ -324,7 +324,20 @@ func (b *Broker) openStore() error {
 	if err := b.opts.claimStore(); err != nil {
 		return err
 	}
-	return b.opts.adoptStore()
+	if err := b.opts.adoptStore(); err != nil {
+		return err
+	}
+	return b.opts.forgetExpiries()
+}
+
+// forgetExpiries deletes the index in which NATS keeps when messages expire, so that NATS rebuilds it. NATS trusts that
+// index even if the store has lost its last messages, and the leases that return with such a loss would never end.
+func (o Options) forgetExpiries() error {
+	indexes, err := fs.Glob(os.DirFS(o.StoreDir), server.JetStreamStoreDir+"/*/streams/*/msgs/thw.db")
+	for _, name := range indexes {
+		err = errors.Join(err, os.Remove(filepath.Join(o.StoreDir, name)))
+	}
+	return err
 }
 
 // lockStore locks the store folder. Two servers would silently corrupt one store, and NATS itself takes no lock.

@@ -32,6 +32,8 @@ func (o Options) checkStoreKeys() error {
 	_, err = os.Stat(filepath.Join(o.StoreDir, server.JetStreamStoreDir))
 	used, was, how := err == nil, strings.TrimSpace(string(text)), ""
 	switch {
+	case o.hasAccountFolder(): // The file may be damaged.
+		return nil
 	case was == "" && used && o.Keys != nil && o.Cluster.Name != "": // The brokers' common log names the account.
 		how = "by a cluster of brokers without --keys"
 	case was == "", o.Keys != nil && was == o.Keys.Account:
@@ -43,6 +45,15 @@ func (o Options) checkStoreKeys() error {
 	}
 	return fmt.Errorf("%w: %s was written %s; to switch, start the cluster as before, run tributary stop for each job, "+
 		"restart the brokers with an empty --dir and the servers with their folders, and run tributary restore", ErrOtherKeys, o.StoreDir, how)
+}
+
+// hasAccountFolder reports whether NATS has stored something under the account of the broker's keys.
+func (o Options) hasAccountFolder() bool {
+	if o.Keys == nil {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(o.StoreDir, server.JetStreamStoreDir, o.Keys.Account))
+	return err == nil
 }
 
 // adoptStore ties the store to the broker's keys, if it has any, and moves what was written without keys to their

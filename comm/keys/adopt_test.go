@@ -57,3 +57,19 @@ func TestStoreWithoutKeysOpensWithThem(t *testing.T) {
 		}
 	}
 }
+
+func TestDamagedRecordOfTheAccountIsReplaced(t *testing.T) {
+	f, _ := create(t, "127.0.0.1")
+	o := broker.Options{StoreDir: t.TempDir(), Keys: brokerKeys(f)}
+	b := start(t, o)
+	nc := must(b.Connect())
+	must(must(jetstream.New(nc)).CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "b"}))
+	nc.Close()
+	noError(t, b.Close())
+	path := filepath.Join(o.StoreDir, "account")
+	noError(t, os.Truncate(path, 20))
+	start(t, o)
+	if got := string(must(os.ReadFile(path))); got != o.Keys.Account+"\n" {
+		t.Errorf("the store belongs to %q", got)
+	}
+}

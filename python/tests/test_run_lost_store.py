@@ -2,8 +2,11 @@
 
 import os
 import pathlib
+import random
 import shutil
 import subprocess
+import sys
+import unittest
 from typing import Callable
 
 from cluster import long
@@ -21,14 +24,14 @@ train(at, steps=40)
 PRIVATE_JOB = """
 name: fit
 data: {name: digits}
-federated: {clients: 4, rounds: 100000}
+federated: {clients: 4, rounds: 5000}
 privacy: {epsilon: 8, delta: 1e-4, clip: 1}
 """
 PRIVATE_SCRIPT = """#!/bin/sh
 unset TRIBUTARY_RANKS
 "$TRIBUTARY_PS" status fit >/dev/null 2>&1 || "$TRIBUTARY_PS" submit job.yaml
 "$TRIBUTARY_WORKER" run --job fit &
-until "$TRIBUTARY_PS" status fit --json | grep -q '"checkpoint":[1-9]'; do sleep 0.1; done
+until "$TRIBUTARY_PS" status fit --json | grep -q '"checkpoint":[1-9]'; do sleep 0.3; done
 "$TRIBUTARY_PS" stop fit
 """
 
@@ -37,22 +40,27 @@ def cut_to(fraction: float) -> Callable[[pathlib.Path], None]:
     return lambda path: os.truncate(path, int(path.stat().st_size * fraction))
 
 
-DAMAGES = {"emptied": cut_to(0), "halved": cut_to(0.5), "shortened": cut_to(0.9), "deleted": os.remove}
+def zero(path: pathlib.Path) -> None:
+    path.write_bytes(bytes(path.stat().st_size))
+
+
+DAMAGES = {"emptied": cut_to(0), "halved": cut_to(0.5), "shortened": cut_to(0.9), "zeroed": zero, "deleted": os.remove}
 
 
 class LostStore(Launch):
     side_by_side = True
+    flags: tuple[str, ...] = ()
 
     def run_until(self, step: int, code: int = 0) -> str:
         self.env["UNTIL"] = str(step)
-        return self.run_to_end("--max-restarts", "0", "fit.py", code=code)
+        return self.run_to_end("--max-restarts", "0", *self.flags, "fit.py", code=code)
 
     def stopped_run(self) -> pathlib.Path:
         """Stops a run at step 30, and returns the folder of its store."""
         self.script(SCRIPT)
         self.run_until(20)
         self.assertIn("stopped at step 30", self.run_until(30))
-        return self.dir / "runs/fit/cluster/broker"
+        return next(self.dir.glob("runs/fit/cluster/broker*"))
 
     def continues(self) -> str:
         """Checks that the run continues at step 30, and returns its result."""
@@ -89,6 +97,16 @@ class LostStore(Launch):
 
     @long
     def test_each_file_is_damaged_in_turn(self) -> None:
+        self.damage_each_file()
+
+    @long
+    @unittest.skipUnless(sys.platform == "linux", "only Linux has many loopback addresses")
+    def test_each_file_of_a_listed_machine_is_damaged_in_turn(self) -> None:
+        host = f"127.{random.SystemRandom().randrange(1, 255)}.0.1"
+        self.flags = ("--machines", host, "--host", host)
+        self.damage_each_file()
+
+    def damage_each_file(self) -> None:
         store, runs, intact = self.stopped_run(), self.dir / "runs", self.dir / "intact"
         files = [path for path in sorted(store.rglob("*")) if path.is_file()]
         self.assertIn("meta.inf", [path.name for path in files])

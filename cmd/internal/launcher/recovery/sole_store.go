@@ -26,9 +26,6 @@ type SoleStore struct {
 
 // Restore restores all jobs that need it. It returns an error if the scripts would start one over beside its checkpoints.
 func (s SoleStore) Restore(ctx context.Context) error {
-	if err := s.endLeases(ctx); err != nil {
-		return fmt.Errorf("the store in %s: %w", s.Folder.Dir, err)
-	}
 	for _, name := range s.Folder.Jobs() {
 		if err := s.restore(ctx, name); err != nil {
 			return err
@@ -38,20 +35,6 @@ func (s SoleStore) Restore(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// endLeases deletes the leases of the last launch's server and scripts. In a truncated store they may never expire.
-func (s SoleStore) endLeases(ctx context.Context) error {
-	leases, err := s.Store.List(ctx, admin.TurnPrefix)
-	if own, missing := s.Store.Get(ctx, admin.NodePrefix+filepath.Base(s.Server)); missing == nil {
-		leases = append(leases, own)
-	}
-	for _, e := range leases {
-		if _, failure := s.Store.CAS(ctx, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true}); !errors.Is(failure, authority.ErrConflict) {
-			err = errors.Join(err, failure)
-		}
-	}
-	return err
 }
 
 func (s SoleStore) restore(ctx context.Context, name string) error {
