@@ -1,5 +1,6 @@
 """Runs that start or are restored with a part of the list, and replacements that keep a run while they wait."""
 
+import concurrent.futures
 import json
 import os
 import random
@@ -114,10 +115,6 @@ class Part(WithPart):
         self.assertGreaterEqual(min(self.pulled()), 23, self.outputs())
 
 
-if __name__ == "__main__":
-    unittest.main()
-
-
 class Stalled(Machines):
     """Commands on the machines that are left when the brokers' majority has lost power."""
 
@@ -144,6 +141,24 @@ class Stalled(Machines):
         self.stall([a, b], on=2)
         self.assertIn("at step 10 saved", self.command(2, "model", "fit"))
         self.stop(2, [c])
+
+    @long
+    def test_commands_that_come_before_the_launchers_notice_the_loss(self) -> None:
+        self.prepare(3)
+        a, b, c = self.launch_all("--until-finished")
+        self.reach(13)
+        self.wait_for_local_backups()
+        for launcher in a, b:
+            launcher.lose_power()
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            said = pool.map(lambda command: self.command(2, command, "fit", "--timeout", "1h"), ("status", "model", "backup"))
+        for text, want in zip(said, ("stalled", "at step 10 saved", "at step 10 saved")):
+            self.assertIn(want, text)
+        a.kill()
+        self.replace(0)
+        new = self.launch(0, "--until-finished")
+        self.wait_for("the status", lambda: "stalled" in self.command(0, "status", "fit"), every=1)
+        self.stop(0, [new, c])
 
     @long
     def test_the_latest_checkpoint_or_an_older_one_by_name(self) -> None:
@@ -207,3 +222,7 @@ class DrawnPart(WithPart):
 
 for number in range(10 if SOAK else 2):
     setattr(DrawnPart, f"test_seed_{number}", long(lambda self, seed=number: self.play(seed)))
+
+
+if __name__ == "__main__":
+    unittest.main()

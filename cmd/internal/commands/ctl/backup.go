@@ -13,6 +13,7 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/job"
 )
 
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.
@@ -29,11 +30,10 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return errBackupOfStudy(c.Job)
 	}
-	saved, err := c.openSaved(ctx, &c.ClusterFlags, &c.Job)
+	at, err := locateCheckpoint(&c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
 	}
-	defer saved.close()
 	c.Out = cmp.Or(c.Out, c.Job+".tar")
 	if err := rundir.ResolveOutput(&c.Out); err != nil {
 		return err
@@ -41,32 +41,28 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	if err := c.CheckOutputs("-o", nil, rundir.Output{Path: c.Out, Kind: rundir.KindBackup}); err != nil {
 		return err
 	}
-	if saved.SavedJob != nil {
-		return c.writeSaved(ctx, saved)
-	}
-	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
-		rec, err := follow.LoadJob(limited, a, c.Job)
-		if err != nil {
-			return explainUnstored(ctx, link, c.Job, err)
-		}
-		stored, err := a.Get(limited, admin.JobKey(c.Job))
-		if err != nil {
-			return err
-		}
-		files, err := newCheckpoint(link, rec, c.Timeout)
-		if err == nil {
-			err = files.Open(ctx, a)
-		}
-		if err != nil {
-			return err
-		}
-		defer files.Close()
-		return c.write(ctx, files, stored.Value)
-	})
+	return c.read(ctx, at, &c.ClusterFlags, c.Job, c)
 }
 
-// writeSaved writes the backup of a job whose run has ended or is stalled.
-func (c *BackupCmd) writeSaved(ctx context.Context, saved savedSource) error {
+// readStored writes the backup of a job whose cluster works.
+func (c *BackupCmd) readStored(ctx, limited context.Context, link *cli.Link, a authority.Authority, rec *job.Record) error {
+	stored, err := a.Get(limited, admin.JobKey(c.Job))
+	if err != nil {
+		return err
+	}
+	files, err := newCheckpoint(link, rec, c.Timeout)
+	if err == nil {
+		err = files.Open(ctx, a)
+	}
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	return c.write(ctx, files, stored.Value)
+}
+
+// readSaved writes the backup of a job whose run has ended or is stalled.
+func (c *BackupCmd) readSaved(ctx context.Context, saved savedSource) error {
 	record, err := saved.Record.Encode()
 	if err != nil {
 		return err

@@ -17,7 +17,6 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/results"
-	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
@@ -52,11 +51,10 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return c.takeStudy(c.Job)
 	}
-	saved, err := c.openSaved(ctx, &c.ClusterFlags, &c.Job)
+	at, err := locateCheckpoint(&c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
 	}
-	defer saved.close()
 	if c.Out == "" && c.Since != nil { // A file of changed rows must not overwrite the full export.
 		c.Out = fmt.Sprintf("%s-since-%d.safetensors", c.Job, *c.Since)
 	}
@@ -64,16 +62,7 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if err := rundir.ResolveOutput(&c.Out); err != nil {
 		return err
 	}
-	if saved.SavedJob != nil {
-		return c.takeSaved(ctx, saved.SavedJob)
-	}
-	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
-		rec, err := follow.LoadJob(limited, a, c.Job)
-		if err != nil {
-			return explainUnstored(ctx, link, c.Job, err)
-		}
-		return c.take(ctx, link, a, rec)
-	})
+	return c.read(ctx, at, &c.ClusterFlags, c.Job, c)
 }
 
 // take fetches the model of the job rec and saves it. It also evaluates the model, unless the flags or the kind of job
@@ -111,8 +100,12 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 		"load it over the base in your script, or train the job further and export it again", rec.Name)
 }
 
-// takeSaved is [ModelCmd.take] for a job whose run has ended or is stalled.
-func (c *ModelCmd) takeSaved(ctx context.Context, saved *localrun.SavedJob) error {
+func (c *ModelCmd) readStored(ctx, _ context.Context, link *cli.Link, a authority.Authority, rec *job.Record) error {
+	return c.take(ctx, link, a, rec)
+}
+
+// readSaved is [ModelCmd.take] for a job whose run has ended or is stalled.
+func (c *ModelCmd) readSaved(ctx context.Context, saved savedSource) error {
 	if err := c.check(saved.Record); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	}
 	absence := at.absence(&c.ClusterFlags)
 	reported, stands := absence.Status(c.Job)
-	if stands && reported.WaitingFor.Kind == watch.ForBroker {
+	if lacksStore(reported, stands) {
 		return c.printStanding(cli.Out, reported)
 	}
 	if at.ended != nil {
@@ -58,15 +58,18 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		}
 		return c.printSaved(s, at.ended)
 	}
-	loaded := false
-	err = c.WithAnyCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+	asking, loaded := at.untilStoreIsLost(ctx, &c.ClusterFlags, c.Job), false
+	defer asking.end()
+	err = c.WithAnyCluster(asking, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil && stands {
 			return err
 		} else if err != nil {
 			return c.printUnstored(ctx, link, err)
 		}
-		loaded = true
+		if loaded = asking.answered(); !loaded {
+			return asking.Err()
+		}
 		usage := make(chan []checkpoint.Usage, 1) // A silent server or store delays all requests, so they run together.
 		go func() { usage <- askUsage(ctx, admin.NATSRequester(link.NATS()), a, c.Job) }()
 		versions := make(chan error, 1)

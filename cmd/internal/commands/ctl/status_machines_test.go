@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -67,7 +68,8 @@ func waitAsReplacement(t *testing.T, name string) *machines.Locks {
 	locks := folder.Locks()
 	t.Cleanup(func() { must(t, locks.Release()) })
 	wait := watch.Wait{Kind: watch.ForBroker, Names: []string{"b", "c"}, Text: "b and c"}
-	text, err := json.Marshal(localrun.Absence{Machines: wait.Names, Jobs: map[string]localrun.Standing{name: {Wait: wait, NoRecord: true}}})
+	text, err := json.Marshal(localrun.Absence{Machines: wait.Names, Servers: []string{"ps-4"},
+		Jobs: map[string]localrun.Standing{name: {Wait: wait, NoRecord: true}}})
 	must(t, err)
 	locks.Mark()
 	must(t, os.WriteFile(filepath.Join(folder.Launcher(), localrun.AbsenceFile), text, 0o600))
@@ -106,4 +108,34 @@ func TestStatusOnAWaitingReplacement(t *testing.T) {
 	expect("fit", "")
 	must(t, train.Release())
 	expect("runs/train", "")
+}
+
+// The server of another machine is still up, and may have steps that no checkpoint has.
+func TestCommandsThatAWaitingReplacementRefuses(t *testing.T) {
+	makeRuns(t)
+	waitAsReplacement(t, "train")
+	for command, want := range map[interface{ Run(context.Context) error }]string{
+		&StopCmd{}: "add --force", &ModelCmd{}: "try another machine", &BackupCmd{}: "try another machine",
+	} {
+		parseInto(t, command, "train")
+		if err := command.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%T: got %v, want %q", command, err, want)
+		}
+	}
+	if q := localrun.TakeEndRequest(machines.Folder{Dir: "runs/train"}.Launcher()); q != localrun.NoEnd {
+		t.Errorf("the launcher has got the request %q", q)
+	}
+}
+
+func TestWaitForTheStoreEndsWithTheLaunchersReport(t *testing.T) {
+	makeRuns(t)
+	at := location{active: &localrun.Run{Dir: "runs/train"}}
+	early, late := at.untilStoreIsLost(t.Context(), nil, "train"), at.untilStoreIsLost(t.Context(), nil, "train")
+	defer early.end()
+	defer late.end()
+	inTime := early.answered()
+	waitAsReplacement(t, "train")
+	if <-late.Done(); !late.isLost() || late.answered() || !inTime || early.Err() != nil {
+		t.Errorf("the wait with an answer has ended with %v, and that without with %v", early.Err(), context.Cause(late))
+	}
 }

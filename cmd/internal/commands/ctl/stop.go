@@ -26,7 +26,7 @@ func (c *StopCmd) Run(ctx context.Context) error {
 	}
 	if run, job := onReplacement(&c.ClusterFlags, c.Job); run != nil {
 		c.Job = job
-		return c.endLaunchers(ctx, run)
+		return c.stopWaiting(ctx, run)
 	}
 	q := query{job: &c.Job}
 	if c.WaitIsExplicit() && !localrun.IsPath(c.Job) {
@@ -37,13 +37,9 @@ func (c *StopCmd) Run(ctx context.Context) error {
 		return err
 	}
 	reported, stands := at.absence(&c.ClusterFlags).Status(c.Job)
-	lacksStore := stands && reported.WaitingFor.Kind == watch.ForBroker
 	switch {
-	case at.ended != nil, stands && c.Force, lacksStore && reported.State == watch.Stopped:
-		return c.endLaunchers(ctx, at.folder(&c.ClusterFlags))
-	case lacksStore:
-		return fmt.Errorf("job %q cannot take a checkpoint, because it needs %s; to end its launchers and discard the steps since step %d, add --force",
-			c.Job, reported.WaitingFor.Text, reported.Checkpoint)
+	case at.ended != nil, stands && c.Force, lacksStore(reported, stands):
+		return c.stopWaiting(ctx, at.folder(&c.ClusterFlags))
 	case at.active != nil:
 		return c.stopRun(ctx, at.active)
 	}
@@ -73,10 +69,16 @@ func (c *StopCmd) stopRun(ctx context.Context, run *localrun.Run) error {
 	return nil
 }
 
-// endLaunchers ends the launchers of a list that wait for absent machines, if there are any, and reports on the job.
-func (c *StopCmd) endLaunchers(ctx context.Context, run *localrun.Run) error {
+// stopWaiting ends the launchers of a list that wait for absent machines, if there are any, and reports on the job.
+func (c *StopCmd) stopWaiting(ctx context.Context, run *localrun.Run) error {
 	if !run.HasLaunchers() {
 		return c.reportEnded(ctx, run)
+	}
+	absence := run.Absence()
+	// Servers that are up may have steps that no checkpoint has, whichever machine the command runs on.
+	if s, stands := absence.Status(c.Job); stands && s.State != watch.Stopped && len(absence.Servers) > 0 && !c.Force {
+		return fmt.Errorf("job %q cannot take a checkpoint, because it needs %s; to end its launchers and discard the steps since its latest one, add --force",
+			c.Job, s.WaitingFor.Text)
 	}
 	limited, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
