@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -140,8 +141,12 @@ func userDir() (string, error) {
 		return filepath.Join(state, "tributary"), nil
 	}
 	home, err := os.UserHomeDir()
-	if err != nil {
-		return "", err
+	if err != nil { // A service, or a child with an environment of its own, has no HOME.
+		account, unknown := user.Current()
+		if unknown != nil || account.HomeDir == "" {
+			return "", err
+		}
+		home = account.HomeDir
 	}
 	return filepath.Join(home, ".local", "state", "tributary"), nil
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"net/netip"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -84,5 +86,17 @@ func TestBrokersThatStartTogetherGetOneToken(t *testing.T) {
 	}
 	if info, err := os.Stat(filepath.Join(state, "tributary", "token")); err != nil || info.Mode()&0o077 != 0 {
 		t.Errorf("got %v and %v, want a private file", info, err)
+	}
+}
+
+func TestProcessWithoutHomeFindsTheUsersRecords(t *testing.T) {
+	account, err := user.Current()
+	if err != nil {
+		t.Skip("NOT RUN: this user has no account")
+	}
+	t.Setenv("XDG_STATE_HOME", "")
+	t.Setenv("HOME", "")
+	if dir, err := UserRecords(); err != nil || !strings.HasPrefix(dir, account.HomeDir) {
+		t.Errorf("got %q and %v, want a folder in %s", dir, err, account.HomeDir)
 	}
 }

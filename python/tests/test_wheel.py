@@ -49,6 +49,7 @@ class Wheel(unittest.TestCase):
         cluster = Cluster()
         self.addCleanup(cluster.close)
         env = {"PATH": "/nowhere", "PYTHONPATH": str(site), "TRIBUTARY_NATS": cluster.nats}
+        env.update({name: value for name, value in os.environ.items() if name == "XDG_STATE_HOME"})
         run = subprocess.run([sys.executable, ROOT / "examples" / "numpy" / "digits.py"], env=env, cwd=self.dir, capture_output=True, text=True, timeout=100)
         self.assertRegex(run.stdout, "accuracy 0.[89]", run.stderr)
         for command, page in ("--help", "pytorch.md"), ("fields", "reference/strategies.md"):
