@@ -58,8 +58,8 @@ def package_files() -> list[pathlib.Path]:
 
 
 def manual_files() -> dict[str, pathlib.Path]:
-    """Returns the README and the pages of the manual, by their paths in a clone. Messages and docstrings name them."""
-    pages = sorted([*ROOT.glob("README.md"), *ROOT.glob("docs/**/*.md")])
+    """Returns the README, the changelog and the manual's pages, by their paths in a clone. Messages name them."""
+    pages = sorted([*ROOT.glob("README.md"), *ROOT.glob("CHANGELOG.md"), *ROOT.glob("docs/**/*.md")])
     return {page.relative_to(ROOT).as_posix(): page for page in pages}
 
 
