@@ -205,7 +205,7 @@ class State(unittest.TestCase):
 
     def test_program_without_the_command(self):
         loss_process._end_child()
-        with mock.patch.dict(os.environ, TRIBUTARY_WORKER=PS), self.assertRaisesRegex(tributary.Lost, "upgrade it"):
+        with mock.patch.dict(os.environ, TRIBUTARY_WORKER=PS), self.assertRaisesRegex(tributary.Lost, "this release"):
             tributary.loss("dpo")
 
 

@@ -207,7 +207,7 @@ class Schedulers(Spot):
         self.ends(launchers, 0)
         for launcher in launchers:
             self.says(launcher, r"trained nothing: .*--job NAME.*--fresh\n\Z")
-        for advice in ["--job", "second", "--dir", "runs/fit"], ["--fresh"]:
+        for advice in ["--fresh"], ["--job", "second", "--dir", "runs/fit"]:
             self.forget_steps()
             self.completes(self.launch_all(*advice), ranks=2)
             self.assertEqual(min(self.pulled()), 0)

@@ -126,7 +126,10 @@ def ask(
                 _end_child()
                 raise
         else:
-            raise Lost(f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): try a smaller batch")
+            raise Lost(
+                f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): "
+                "check that it is the program worker of this release, or try a smaller batch"
+            )
     if "error" in reply:
         raise Invalid("; ".join(reply["error"].splitlines()))
     return reply, results
