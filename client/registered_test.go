@@ -18,7 +18,7 @@ func TestRegisteredClientsTrainAndEvaluate(t *testing.T) {
 		if number, err := a.Register(j.ctx, 1); number != 1 || err != nil {
 			j.Fatalf("a asks for the number 1 and gets %d: %v", number, err)
 		}
-		j.wantText(a.Waiting(), "needs 2 connected clients")
+		j.wantText(a.Waiting(), "needs all 2 sites")
 		if number, err := b.Register(j.ctx, client.AnyNumber); number != 0 || err != nil {
 			j.Fatalf("b gets %d, want the free number 0: %v", number, err)
 		}
