@@ -16,6 +16,7 @@ type Event string
 
 // These are the events of a script.
 const (
+	Connects Event = "connects"  // The Python script has started a worker. The entry names no job.
 	Joined   Event = "joined"    // The script has joined the job.
 	Ended    Event = "ended"     // The script has learned that the job has finished or was stopped.
 	TimedOut Event = "timed out" // The script has held the step of the rank for too long.

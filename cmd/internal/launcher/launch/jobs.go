@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -91,10 +90,10 @@ func (l *launcher) trainingIsOver(ctx context.Context) bool {
 	return err == nil && len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j storedJob) bool { return !j.state.Finished && !j.state.Halted })
 }
 
-// noneJoined reports whether the scripts have ended without using a job. Python scripts write to the file l.used when
+// noneJoined reports whether the scripts have ended without using a job. Python scripts say in their journals that
 // they connect. Other programs do not, so for them it reports true only if the run's own cluster has no job.
 func (l *launcher) noneJoined(ctx context.Context) bool {
-	if info, err := os.Stat(l.used); err != nil || info.Size() > 0 {
+	if l.connected.Load() {
 		return false
 	}
 	if filepath.Ext(l.cmd.Script[0]) == ".py" {

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/web"
@@ -174,8 +175,8 @@ type launcher struct {
 	drill    drill
 	outdated []string // the jobs that --fresh has yet to delete
 	saves    *saveExchange
-	// used is the path of a file to which the Python package writes when a script connects to the cluster.
-	used string
+	// connected is set when the journal of a Python script says that it connects to the cluster.
+	connected atomic.Bool
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
 	watchesAll func() bool
 	reused     atomic.Pointer[string] // the name of a job that had finished with other arguments
@@ -339,12 +340,7 @@ const exitGrace = 5 * time.Second
 
 // runScripts runs the scripts until all have ended. If this process started the cluster, runScripts then stops
 // unfinished jobs at a checkpoint.
-func (l *launcher) runScripts(ctx context.Context, command []string) error {
-	remove, err := l.createUsed()
-	if err != nil {
-		return err
-	}
-	defer remove()
+func (l *launcher) runScripts(ctx context.Context, command []string) (err error) {
 	if l.drill, err = newDrill(l.cmd.Drill, l.cmd.Dir); err != nil {
 		return fmt.Errorf("--drill: %w", err)
 	}
@@ -388,14 +384,13 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 	return err
 }
 
-// createUsed creates the empty file l.used.
-func (l *launcher) createUsed() (remove func(), err error) {
-	used, err := os.CreateTemp("", "tributary-run-")
-	if err != nil {
-		return nil, err
+// noteEntry takes note of an entry of a script's journal.
+func (l *launcher) noteEntry(p *process, e attach.Entry) {
+	if e.Event == attach.Connects {
+		l.connected.Store(true)
+		return
 	}
-	l.used = used.Name()
-	return func() { _, _ = used.Close(), os.Remove(used.Name()) }, nil
+	l.saves.noteEntry(p, e)
 }
 
 func (l *launcher) warnNoneJoined() {

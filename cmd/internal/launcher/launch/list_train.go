@@ -3,7 +3,6 @@ package launch
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -31,11 +30,6 @@ func (s *scripts) done() <-chan struct{} {
 
 // train runs the scripts, and keeps the machine in the run until all scripts have ended everywhere or ctx ends.
 func (m *listed) train(ctx context.Context, command []string) error {
-	remove, err := m.createUsed()
-	if err != nil {
-		return err
-	}
-	defer remove()
 	restarts, halt := context.WithCancel(ctx)
 	defer halt()
 	inTime, cancel := m.cmd.scriptsTime(ctx)
@@ -102,7 +96,7 @@ func (m *listed) noteLostSave() {
 // startAgain starts the scripts of a machine on which all have failed.
 func (m *listed) startAgain(ctx context.Context, own *scripts, command []string) {
 	m.out.say("the other machines have advanced the job, so this one starts its scripts again")
-	_ = os.Truncate(m.used, 0) // If that fails, a late failure counts as one after training.
+	m.connected.Store(false)
 	m.peers.Tell(machines.ScriptsStarted())
 	own.err = nil
 	own.ended = m.startScripts(ctx, command)
@@ -118,8 +112,7 @@ func (m *listed) continueAfterHalt(ctx context.Context, own *scripts, command []
 
 // failedAsBefore reports whether scripts that were started again have failed without even connecting.
 func (m *listed) failedAsBefore(own *scripts) bool {
-	info, err := os.Stat(m.used)
-	return !own.retries.started.IsZero() && err == nil && info.Size() == 0
+	return !own.retries.started.IsZero() && !m.connected.Load()
 }
 
 // cutOffLimit returns how long a machine without scripts waits for a run that stands, or 0 for ever. On other

@@ -75,7 +75,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	for name, value := range map[string]string{
 		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
-		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
+		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script),
 		"RUN_PORTS": cmp.Or(access.Records, os.Getenv(loopback.Variable)), "RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 		"TRUSTED_NETWORK": c.TrustVariable(), "RUN_TRUSTS": c.TrustVariable(),
 		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "", "RUN_LAST_SAVE": "",

@@ -61,7 +61,7 @@ func (l *launcher) newWatcher() (*watcher, error) {
 	}
 	w.name = l.cmd.takeName()
 	for i := range l.cmd.Nproc {
-		w.processes = append(w.processes, &process{index: i, folder: folder, python: python, name: w.name.text, onEntry: l.saves.noteEntry})
+		w.processes = append(w.processes, &process{index: i, folder: folder, python: python, name: w.name.text, onEntry: l.noteEntry})
 	}
 	w.shares = l.newShares(folder, w.processes, python)
 	return w, nil

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -135,8 +134,9 @@ func (s script) train(ctx context.Context) error {
 	for errors.Is(err, authority.ErrUnavailable) && admin.Sleep(ctx, stepTime/2) {
 		err = s.submit(ctx)
 	}
+	s.journal.Add(attach.Entry{Event: attach.Connects})
 	var m training.Machines
-	if err = errors.Join(err, json.Unmarshal([]byte(s.env["RUN_MACHINES"]), &m), os.WriteFile(s.env["RUN_USED"], []byte("1"), 0o600)); err != nil {
+	if err = errors.Join(err, json.Unmarshal([]byte(s.env["RUN_MACHINES"]), &m)); err != nil {
 		return err
 	}
 	s.journal.Add(attach.Entry{Event: attach.Joined, Job: jobName, Timeout: *s.w.flags.StepTimeout})
