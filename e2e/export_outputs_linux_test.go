@@ -60,10 +60,10 @@ func TestExportOutputs(t *testing.T) {
 			{newTerminal(t), "unlimited", "-", "would write binary data to the terminal"},
 			{full, "unlimited", "-", "no space left on device"},
 			{nil, "100", "ads.safetensors", "file too large"}, // As on a full disk, a write fails in the middle of the file.
-			{nil, "unlimited", ".", "is a directory"},
+			{nil, "unlimited", ".", "is a folder"},
 			{nil, "unlimited", "s3://bucket/ads", "there is no folder"},
 		} {
-			said, err := run(c.stdout, c.limit, command, "-o", c.out)
+			said, err := run(c.stdout, c.limit, command, "-o", c.out, "--overwrite")
 			if fmt.Sprint(err) != "exit status 1" || !strings.Contains(said, c.want) || !isOneLine(said) || !maps.Equal(before, contents(t, dir)) {
 				t.Errorf("%s -o %s: %v, want one line with %q and unchanged files:\n%s", command, c.out, err, c.want, said)
 			}

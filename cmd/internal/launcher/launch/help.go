@@ -6,7 +6,7 @@ import "tributary/cmd/internal/frontend/cli"
 func (*Cmd) FlagGroups() []cli.FlagGroup {
 	return []cli.FlagGroup{
 		{Title: "Script", Flags: []string{"nproc", "gpus", "python"}},
-		{Title: "Job", Flags: []string{"job", "dir", "ranks", "fresh", "from", "accept-result", "web"}},
+		{Title: "Job", Flags: []string{"job", "dir", "ranks", "fresh", "from", "accept-result", "overwrite", "web"}},
 		{Title: "Several machines", Flags: []string{"machines", "min-machines", "host", "port", "until-finished", "notice", "trusted-network", "plaintext"}},
 		{Title: "Failures", Flags: []string{"bundle", "replicas", "max-restarts", "step-timeout", "drill"}},
 	}
