@@ -206,7 +206,7 @@ class DrawnPart(WithPart):
             for i in lost:
                 self.latest[i].kill()
                 shutil.rmtree(self.folder(i))
-                self.copy_keys(i, min(present))
+                shutil.copytree(self.folder(min(present)) / "keys", self.folder(i) / "keys")
             for i in draw.sample(sorted(set(range(count)) - present), len(lost)):
                 if draw.random() < 0.3:
                     self.replace(i)
