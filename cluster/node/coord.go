@@ -41,6 +41,7 @@ type coordDriver struct {
 	former     string        // the node of the previous coordinator
 	silent     time.Duration // the time since the previous coordinator's last heartbeat
 	versionsAt time.Duration // when askVersions last read the servers' leases
+	asking     atomic.Bool   // that read has not ended
 
 	formerBroker wire.SharedBroker // see [coord.Config]
 }

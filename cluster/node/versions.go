@@ -50,14 +50,15 @@ func (r *jobRun) warnMixed(ctx context.Context) {
 }
 
 // askVersions checks, at most once a second, whether silent shard owners run an incompatible version, and reports such
-// an owner to the coordinator.
+// an owner to the coordinator. Only one check runs at a time, because each retries for long while the store is lost.
 func (d *coordDriver) askVersions(ctx context.Context, g *errgroup.Group) {
 	unheard := d.c.Unheard(d.now())
-	if len(unheard) == 0 || d.now()-d.versionsAt < time.Second {
+	if len(unheard) == 0 || d.now()-d.versionsAt < time.Second || d.asking.Swap(true) {
 		return
 	}
 	d.versionsAt = d.now()
 	g.Go(func() error {
+		defer d.asking.Store(false)
 		if server, why := d.job.mixed(ctx, unheard); why != nil {
 			d.later(ctx, func() []coord.Out { return d.c.Mixed(server, why, d.now()) })
 		}
