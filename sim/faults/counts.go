@@ -21,6 +21,7 @@ type Counts struct {
 	Pauses         uint64 `json:"pauses"`
 	WorkerCrashes  uint64 `json:"worker_crashes"`
 	StepTimeouts   uint64 `json:"step_timeouts"`
+	SiteHalts      uint64 `json:"site_halts"` // halts because a site kept failing
 	Leaves         uint64 `json:"leaves"`
 	Replaced       uint64 `json:"replaced"` // a second process took a live worker's name
 	Silences       uint64 `json:"silences"` // periods in which a broker delivered nothing but kept its connections open

@@ -215,7 +215,8 @@ func (w *world) rescue() {
 // tooFew reports whether the job has halted because too few clients finished in time in repeated attempts at a round.
 func (w *world) tooFew() bool {
 	led := &w.auth.led
-	return w.hadNoUpdates() || led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
+	return w.hadNoUpdates() || w.siteKeptFailing() ||
+		led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
 }
 
 // mayHalt reports whether failed rounds or damaged checkpoints justify a halt, which the simulated operator then ends.

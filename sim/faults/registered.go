@@ -50,6 +50,9 @@ func (p *Plan) registeredRecord(s *job.Spec) {
 		s.Federated.MinAvailableNodes, s.Federated.FractionEvaluate = p.MinAvailable, 0.7
 		s.Federated.Steered = p.Study.Steered
 	}
+	if p.AllSites {
+		s.Federated.AllSites, s.Federated.FractionTrain = true, 1
+	}
 	if p.Secure {
 		s.SecureSum.Roster, s.Federated.FractionTrain = p.siteKeys(0).Roster, 1
 	}

@@ -36,6 +36,23 @@ func TestStudies(t *testing.T) {
 	}
 }
 
+// TestAllSites runs the first seeds whose job needs all sites, and goes on until a failing site has halted one.
+func TestAllSites(t *testing.T) {
+	var total Counts
+	for seed, left := uint64(Registered), int(number(t, "FAULT_SEEDS", 6)); left > 0 || total.SiteHalts == 0; seed++ {
+		if !NewPlan(seed).AllSites {
+			continue
+		}
+		if left--; left < -50 {
+			t.Fatal("no site has halted a job")
+		}
+		r := Run(seed, nil)
+		if total.add(&r.Counts); !r.OK {
+			t.Errorf("seed %d: %s\n\t%s", r.Seed, r.Fault, r.Plan)
+		}
+	}
+}
+
 // TestLapses runs the first seeds whose sites fail or are silent for a while, with and without a secure sum.
 func TestLapses(t *testing.T) {
 	for _, secure := range []bool{false, true} {

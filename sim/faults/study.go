@@ -20,6 +20,7 @@ type Study struct {
 	StopAt  uint64 // the round after which the steering process ends the job; 0: none
 	Fails   uint64 // the round from which all sites fail to train, until the job gets a new timeline; 0: none
 	Removes bool   // an operator removes a site
+	Broken  bool   // one site fails in every round, until the job gets a new timeline
 	Lapses  bool   // single sites fail or are silent for a while
 }
 
@@ -29,6 +30,7 @@ type study struct {
 	absent   time.Duration   // the time until which the steering process is down
 	answered map[string]bool // the IDs of the coordinator's questions that the steering process has answered
 	empty    int             // the rounds in a row in which all sites failed
+	failing  map[int]int     // by client, the rounds in a row in which it has failed
 	banned   *workerNode
 	gaveUp   map[string]bool    // the sites that have answered without an update after a lapse
 	trained  map[siteRound]bool // nil unless lapses are the only faults
@@ -103,7 +105,7 @@ func (w *world) answerQuestion(q *round.Question, led *ledger.State) *round.Repl
 		for _, closed := range led.Closed {
 			for rank, m := range closed.Ranks {
 				who := closed.Round.Client(rank)
-				sound := m.Worker != "" && p.Nulls == 0 && p.Study.Fails == 0 && !p.isPrivate() && !w.study.gaveUp[m.Worker]
+				sound := m.Worker != "" && p.Nulls == 0 && p.Study.Fails == 0 && !p.Study.Broken && !p.isPrivate() && !w.study.gaveUp[m.Worker]
 				if got := q.Fit[who].Examples; sound && got != float64(1+who%3) || p.isPrivate() && got != 0 {
 					w.fail("the question about round %d has %v examples of client %d", q.Round, got, who)
 				}
@@ -137,6 +139,7 @@ func (a *audit) ownConfig(x *worker, work *client.Work) {
 func (a *audit) auditStudy(led *ledger.State, d *ledger.Decision) {
 	w, s, p := a.w, &a.w.study, &a.w.plan
 	a.keepsFinishedRounds(led, d)
+	a.auditAllSites(led, d)
 	switch d.Kind {
 	case ledger.Begin:
 		s.empty = 0
@@ -161,7 +164,7 @@ func (a *audit) auditStudy(led *ledger.State, d *ledger.Decision) {
 // hadNoUpdates reports whether the job has halted because its sites failed or were late, as its plan allows.
 func (w *world) hadNoUpdates() bool {
 	p := &w.plan
-	return w.auth.led.Halted && strings.Contains(w.auth.led.Reason, "had no update") && (p.Study.Fails > 0 || p.Nulls > 0 && (p.Waits.MaxLag > 0 || p.isPrivate()) ||
+	return w.auth.led.Halted && strings.Contains(w.auth.led.Reason, "had no update") && (p.Study.Fails > 0 || p.Study.Broken || p.Nulls > 0 && (p.Waits.MaxLag > 0 || p.isPrivate()) ||
 		p.isPrivate() && (p.Waits.Deadline > 0 || p.MinAvailable > 0))
 }
 
@@ -169,7 +172,7 @@ func (w *world) hadNoUpdates() bool {
 // processes are killed as if their credentials were revoked, and the site registers again after the removal.
 func (w *world) removeSite() {
 	n := w.workers[w.intn(w.plan.Workers)]
-	ban := w.pipe.Registration.MinAvailable < w.plan.Workers
+	ban := w.pipe.Registration.MinAvailable < w.plan.Workers && (!w.plan.AllSites || w.auth.led.Study.TookPart > 0)
 	if !slices.Contains(w.auth.led.Clients, n.name) {
 		w.after(w.between(0, time.Second), w.removeSite)
 		return

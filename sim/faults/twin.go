@@ -75,7 +75,7 @@ func (a *audit) twin() [][]float32 {
 				_, work.Prev = w.handedOut(versions[on-1])
 			}
 			c := p.contribution(w, &work, rank, states[who])
-			if p.fails(s.close.Timeline, on) || p.repeatsFailedRounds() && s.close.ListsFailure(rank) {
+			if p.fails(s.close.Timeline, on) || p.isBroken(s.close.Timeline, who) || p.repeatsFailedRounds() && s.close.ListsFailure(rank) {
 				dropUpdate(&c)
 			}
 			next[who] = c.State
