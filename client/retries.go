@@ -75,8 +75,9 @@ func (r *retries) active() bool {
 		return false
 	}
 	number, registered := r.enrolled.clientNumber()
-	proven := registered && r.led.Study.HasContributed(number) // Otherwise a mistake in its code is the likely cause.
-	return proven && r.plan.Registration.Needed > 0 && r.ranks.issuedFor(r.rank, r.round.Step) != nil
+	proven := registered && r.led.Study.HasContributed(number)                                   // Otherwise a mistake in its code is the likely cause.
+	isAwaited := proven && r.plan.Registration.Needed > 0 || r.report.Reason == round.KeepsState // The latter waits for the halt.
+	return isAwaited && r.ranks.issuedFor(r.rank, r.round.Step) != nil
 }
 
 func (r *retries) send() {

@@ -16,6 +16,8 @@ import (
 type SiteSchema struct {
 	Schema *Schema
 	Path   string // The file that it was read from, for messages.
+	// Public is the user's statement that the rows which s describes need no protection.
+	Public bool
 	// Warnings has a line for each likely mistake that [CombineSchemas] has found. They are not saved.
 	Warnings []string
 
@@ -117,9 +119,12 @@ func (s *SiteSchema) countValues(x []float32) {
 	}
 }
 
-// MarshalJSON writes the schema's object with one more key, which releases up to 0.9.0 skip.
+// MarshalJSON writes the schema's object with further keys, which [DecodeSchema] skips.
 func (s SiteSchema) MarshalJSON() ([]byte, error) {
 	schema, err := json.Marshal(s.Schema)
+	if s.Public {
+		schema = append(bytes.TrimSuffix(schema, []byte("}")), `,"public":true}`...)
+	}
 	if err != nil || s.counts == nil {
 		return schema, err
 	}
@@ -150,14 +155,17 @@ func decodeSiteSchema(text []byte) (*SiteSchema, error) {
 	if err != nil {
 		return nil, err
 	}
-	var file struct{ Counts *siteCounts }
+	var file struct {
+		Counts *siteCounts
+		Public bool
+	}
 	if err := json.Unmarshal(text, &file); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSchema, err)
 	}
 	if file.Counts != nil {
 		file.Counts.sort()
 	}
-	return &SiteSchema{Schema: schema, counts: file.Counts}, nil
+	return &SiteSchema{Schema: schema, Public: file.Public, counts: file.Counts}, nil
 }
 
 // Rows returns the number of rows that s describes, or 0 if its file has no counts.
@@ -167,6 +175,9 @@ func (s *SiteSchema) Rows() int {
 	}
 	return s.counts.Rows
 }
+
+// IsCombined reports whether s was combined from the schemas of sites.
+func (s *SiteSchema) IsCombined() bool { return s.counts != nil && s.counts.Sites > 0 }
 
 func (s *SiteSchema) equals(other *SiteSchema) bool {
 	return reflect.DeepEqual(s.Schema, other.Schema) && reflect.DeepEqual(s.counts, other.counts)

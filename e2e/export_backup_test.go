@@ -230,7 +230,12 @@ func TestBackupOfPrivateJob(t *testing.T) {
 	r.ps(0, "", "stop", spec.Name)
 	r.ps(0, "", "backup", spec.Name, "-o", file)
 	want := r.status().Privacy
-	there, _ := r.runFrom(filepath.Join(t.TempDir(), "run"), []byte(contents(t, file)[file]))
+	dir, backup := filepath.Join(t.TempDir(), "run"), []byte(contents(t, file)[file])
+	if _, run := r.runFrom(dir, backup); run.alive() || !strings.Contains(run.output(), "--spent-rounds") {
+		t.Fatalf("the job trains on without a word on its budget:\n%s", run.output())
+	}
+	start(t, "resume", "ps", "resume", dir, "--spent-rounds", fmt.Sprint(want.Rounds)).succeeds()
+	there, _ := r.runFrom(dir, backup)
 	if got := there.until("a status", func(s *watch.Status) bool { return s.Privacy != nil }).Privacy; *got != *want || got.Rounds == 0 {
 		t.Errorf("the restored job has spent %v, want %v", got, want)
 	}

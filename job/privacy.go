@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"tributary/aggregate"
+	"tributary/internal/shell"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"
@@ -125,7 +126,18 @@ func (s *Spec) CheckPrivateSchema() error {
 	case !traits.Takes("schema"):
 		return Problems{{Path: "data.name", Text: leak + "want a table with data.schema, or your own clients"}}
 	}
-	return Problems{{Path: "data.schema", Text: leak + "write one from public rows with tributary data sample.csv -o schema.json, and set data.schema"}}
+	return Problems{{Path: "data.schema", Text: leak + "write one from public rows with tributary data sample.csv --public -o schema.json, and set data.schema"}}
+}
+
+// CheckPrivateSchema is [Spec.CheckPrivateSchema] for a job whose data were read. It also refuses a schema file that
+// is not stated to be public.
+func (r *Record) CheckPrivateSchema() error {
+	if r.Data == nil || r.Data.NotPublic == "" {
+		return r.Spec.CheckPrivateSchema()
+	}
+	path := shell.Quote(r.Spec.Data.Schema)
+	return Problems{{Path: "data.schema", Text: fmt.Sprintf("the model of a private job publishes its schema, with rare words and extreme values, and %s %s: "+
+		"write it from public or invented rows with tributary data sample.csv --public -o %s", path, r.Data.NotPublic, path)}}
 }
 
 // checkPrivacy checks the section privacy. rule is the update rule, or nil if that is invalid.

@@ -24,6 +24,6 @@ func (s *Spec) checkRegression(c *checker) {
 		}
 	}
 	if s.IsPrivate() && d.IsTable() && d.Schema == "" {
-		c.bad("data.schema", "a private regression takes the mean of its label only from a public schema: write one with tributary data sample.csv --regression -o schema.json")
+		c.bad("data.schema", "a private regression takes the mean of its label only from a public schema: write one with tributary data sample.csv --regression --public -o schema.json")
 	}
 }

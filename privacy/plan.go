@@ -171,6 +171,15 @@ func (s *Spent) Add(rounds uint64, clients []int) *Spent {
 	return sum
 }
 
+// AddForAll is [Spent.Add] for rounds whose invitations are unknown. They count as having invited all clients of the job.
+func (s *Spent) AddForAll(rounds uint64, clients int) *Spent {
+	all := make([]int, clients)
+	for i := range all {
+		all[i] = i
+	}
+	return s.Add(rounds, all)
+}
+
 // Report states the guarantee that holds for everything a run has released so far.
 type Report struct {
 	// Epsilon holds against those who see only models.

@@ -8,6 +8,9 @@ import (
 // TooManyExamples is the failure of a client that has more examples than its job allows. No later round mends it.
 const TooManyExamples = "above federated.max_examples"
 
+// KeepsState is the failure of a client that wants to keep a state in a private job. It halts the job.
+const KeepsState = "uses client_state()"
+
 // MaxSiteFailures is the number of rounds in a row in which a site may fail, if its job needs all sites. The job then halts.
 const MaxSiteFailures = 10
 

@@ -29,3 +29,10 @@ func (p *Participation) String() string {
 func NoBudget(job string) string {
 	return fmt.Sprintf("the privacy budget of job %q is spent, so no further round can run: save its model with tributary model %s", job, shell.Quote(job))
 }
+
+// Uncounted says that a restored private job, whose files count the given rounds, waits for its user's statement. command
+// is the one that takes the statement.
+func Uncounted(job string, rounds uint64, command string) string {
+	return fmt.Sprintf("job %q is private and was restored from files that count %d spent rounds, and may miss later ones: "+
+		"to train on, state all rounds that it has run anywhere with %s --spent-rounds N", job, rounds, command)
+}

@@ -80,7 +80,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 
 // placeJob gives a new job its submission ID and its servers, and compiles it for those.
 func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
-	if err := rec.Spec.CheckPrivateSchema(); err != nil {
+	if err := rec.CheckPrivateSchema(); err != nil {
 		return nil, nil, err
 	}
 	placed := *rec

@@ -36,7 +36,7 @@ func (n *Node) endpoints() []endpoint {
 		{"file-hold", n.fileHold}, {"file-index", n.fileIndex}, {"file-read", n.fileRead}, {"file-release", n.fileRelease},
 		{"part-draft", n.partDraft}, {"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
 		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard},
-		{"discard", n.discard}, {"remove", n.remove}, {"steer", n.steer}, {"disk-usage", n.diskUsage}}
+		{"discard", n.discard}, {"remove", n.remove}, {"steer", n.steer}, {"charge", n.charge}, {"disk-usage", n.diskUsage}}
 }
 
 // Answer handles the control request named what in this process, without a connection, and decodes the reply into out.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -21,6 +22,23 @@ func (n *Node) remove(req []byte) (any, error) {
 	_, err := n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
 		outs, removed, err := cd.c.RequestRemove(site, option == "ban", cd.now())
 		done.Store(removed)
+		return outs, err
+	})
+	return done.Load(), err
+}
+
+// charge handles a statement of the rounds that a private job has spent. req holds the job's name, a space and their
+// number. The reply reports whether they are recorded yet.
+func (n *Node) charge(req []byte) (any, error) {
+	name, number, _ := strings.Cut(string(req), " ")
+	rounds, err := strconv.ParseUint(number, 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("charge: %w", err)
+	}
+	var done atomic.Bool
+	_, err = n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
+		outs, recorded, err := cd.c.RequestCharge(rounds, cd.now())
+		done.Store(recorded)
 		return outs, err
 	})
 	return done.Load(), err

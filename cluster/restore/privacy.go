@@ -10,10 +10,6 @@ func (f *found) spent(all []Holding) (most *privacy.Spent) {
 	if f.Privacy == nil {
 		return nil
 	}
-	everyClient := make([]int, f.Privacy.Clients)
-	for i := range everyClient {
-		everyClient[i] = i
-	}
 	for i := range all {
 		led, unknown := &all[i].Decided, uint64(0)
 		if led.Open {
@@ -34,7 +30,7 @@ func (f *found) spent(all []Holding) (most *privacy.Spent) {
 		// Of two equal counts, the one with fewer unknown rounds has the more exact invitations.
 		n := led.Spent.Charged() + unknown
 		if most == nil || n > most.Rounds || n == most.Rounds && unknown == 0 {
-			most = led.Spent.Add(unknown, everyClient)
+			most = led.Spent.AddForAll(unknown, f.Privacy.Clients)
 		}
 	}
 	return most

@@ -77,7 +77,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		}
 	}
 	s.Finished = s.SavedSteps() == t.Steps || f.led.Final && s.SavedSteps() == f.led.StopAt
-	s.Spent = f.spent(all)
+	s.Spent, s.Uncounted = f.spent(all), f.Privacy != nil
 	if !s.Finished && (f.led.Halted || f.led.Stopped && !f.led.Moving) {
 		s.Stopped, s.StopAt, s.Reason = true, s.Base.Step, f.led.Reason
 	}

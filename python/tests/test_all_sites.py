@@ -1,6 +1,7 @@
 """A study succeeds only with all its sites, and a site's state survives its restart."""
 
 import concurrent.futures
+import json
 import os
 import shutil
 import subprocess
@@ -103,6 +104,18 @@ class AllSites(unittest.TestCase):
             shutil.rmtree(os.path.join(os.environ["XDG_STATE_HOME"], "tributary", "sites"))
             self.assertRaisesRegex(tributary.Invalid, "has trained before.*reset_lost_state=True", train, 5)
             self.assertEqual(train(5, reset_lost_state=True), 8)
+
+    def test_a_state_halts_a_private_job_before_it_is_charged(self) -> None:
+        job = {"federated": {"clients": 2, "rounds": 3}, "privacy": {"epsilon": 8, "delta": 1e-3, "clip": 1}}
+        with self.assertLogs("tributary"):
+            with self.assertRaisesRegex(tributary.Invalid, "a private job has no client_state"):
+                tributary.simulate(lambda _: Site(keeps_from=1), dir=self.cluster.path("private"), **job)
+            tributary.submit("private", Site(), **job)
+            for site in self.start("private", Site(), Site(keeps_from=2)):
+                self.assertRaisesRegex(tributary.Halted, r"site b uses client_state\(\)", site.result, 100)
+        self.assertEqual(json.loads(self.cluster.ps("status", "private", "--json"))["privacy"]["rounds"], 1)
+        self.cluster.ps("resume", "private")
+        self.assertEqual([site.exception(100) for site in self.start("private", Site(), Site())], [None] * 2)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ import tributary
 from cluster import HANG_SECONDS, PS, progress_in_log, until
 from sites import Regression
 from test_bulk import hooks
-from test_run_server import Counter, Served, in_thread
+from test_run_server import Counter, Served, Stateless, in_thread
 from test_simulate import InFolder
 from test_simulated_clients import warnings as logged
 
@@ -169,15 +169,15 @@ class Resumed(InFolder):
 
     def test_privacy_budget_limits_the_rounds(self):
         budget = {"epsilon": 8, "delta": 1e-3, "clip": 1}
-        study(rounds=2, dir="spread", privacy=budget)
+        study(Stateless, rounds=2, dir="spread", privacy=budget)
         with self.assertRaisesRegex(tributary.Invalid, "spreads the privacy budget"):
-            study(rounds=3, dir="spread", privacy=budget)
+            study(Stateless, rounds=3, dir="spread", privacy=budget)
         budget["noise"] = 1
-        study(rounds=1, privacy=budget)
-        longer, calm = study(rounds=50, privacy=budget), study(rounds=50, dir="calm", privacy=budget)
+        study(Stateless, rounds=1, privacy=budget)
+        longer, calm = study(Stateless, rounds=50, privacy=budget), study(Stateless, rounds=50, dir="calm", privacy=budget)
         self.assertEqual((longer.digest, longer.rounds[-1]["privacy"]), (calm.digest, calm.rounds[-1]["privacy"]))
         with self.assertRaisesRegex(tributary.Invalid, "privacy budget ends after round"):
-            study(rounds=60, privacy=budget)
+            study(Stateless, rounds=60, privacy=budget)
 
     def test_other_hooks(self):
         class Other:

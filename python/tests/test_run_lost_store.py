@@ -81,19 +81,18 @@ class LostStore(Launch):
         self.assertIn("has checkpoints, but no record", self.run_until(-1, code=1))
         self.assertIn("computing 0", self.run_to_end("--fresh", "fit.py"))
 
-    def test_a_private_job_needs_consent_for_each_loss(self) -> None:
+    def test_a_private_job_needs_its_spent_rounds_after_each_loss(self) -> None:
         (self.dir / "job.yaml").write_text(PRIVATE_JOB)
         (self.dir / "fit").write_text(PRIVATE_SCRIPT)
         (self.dir / "fit").chmod(0o755)
         self.run_to_end("fit")
-        restore = [PROGRAMS["TRIBUTARY_PS"], "restore", "runs/fit"]
-        for _ in range(2):
+        resume = [PROGRAMS["TRIBUTARY_PS"], "resume", "runs/fit", "--spent-rounds"]
+        for spent in 1000, 2000:
             shutil.rmtree(self.dir / "runs/fit/cluster/broker")
-            for answer in "n", "y":
-                self.assertRegex(self.run_to_end("fit", code=1), "confirm the budget with: .*tributary restore runs/fit")
-                done = subprocess.run(restore, input=answer, cwd=self.dir, env=self.env, text=True, capture_output=True)
-                self.assertRegex(done.stdout, "charged for [1-9]", done.stderr)
-            self.assertRegex(self.run_to_end("fit"), "is restored at round [1-9]")
+            self.assertRegex(self.run_to_end("fit", code=1), "tributary resume runs/fit --spent-rounds N")
+            for rounds, code, text in (0, 1, "already count [1-9]"), (spent, 0, f"has {spent} rounds charged"):
+                subprocess.run([*resume, str(rounds)], cwd=self.dir, env=self.env, capture_output=True, check=True)
+                self.assertRegex(self.run_to_end("fit", code=code), text)
 
     @long
     def test_each_file_is_damaged_in_turn(self) -> None:

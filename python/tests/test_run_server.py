@@ -43,6 +43,8 @@ def in_thread(function, *args, **options):
 class Counter:
     """Moves the model by the number of its earlier calls of fit, which it keeps in its state."""
 
+    get_state = staticmethod(tributary.client_state)
+
     def __init__(self, number, fails_in=()):
         self.number, self.fails_in, self.seeds = number, fails_in, []
 
@@ -51,11 +53,17 @@ class Counter:
 
     def fit(self, parameters, config):
         self.seeds.append(config["seed"])
-        state = tributary.client_state()
+        state = self.get_state()
         state["calls"] = state.get("calls", 0) + 1
         if config["server_round"] in self.fails_in:
             raise OSError("a patient's record is unreadable")
         return [parameters[0] + state["calls"] * (self.number + 1)], 1, {"calls": state["calls"]}
+
+
+class Stateless(Counter):
+    """A private job takes no other client."""
+
+    get_state = dict
 
 
 class Served(unittest.TestCase):

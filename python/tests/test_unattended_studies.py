@@ -17,7 +17,7 @@ from cluster import HANG_SECONDS, progress_in_log, until
 from deadline_study import SITES
 from sites import Regression
 from test_changing_studies import WithTLS, ps, study
-from test_run_server import NAMES, Counter, Served, in_thread
+from test_run_server import NAMES, Counter, Served, Stateless, in_thread
 from test_simulate import InFolder
 from test_simulated_clients import warnings as logged
 
@@ -125,7 +125,7 @@ class Simulated(InFolder):
         self.said = self.enterContext(logged())
 
     def test_results_by_client(self):
-        class Telling(Counter):
+        class Telling(Stateless):
             def evaluate(self, parameters, config):
                 return 1.0, 1, {"round": 7, "list": [1, 2]}
 
@@ -162,7 +162,8 @@ class Simulated(InFolder):
             ("nodes", "decentralized", {"nodes": 3}, {}),
         ):
             def run(folder, rounds, fails_in=()):
-                return tributary.simulate(lambda n: Counter(n, fails_in), dir=folder, resume=True, **job, **{section: {**fields, "rounds": rounds}})
+                client = Stateless if "privacy" in job else Counter
+                return tributary.simulate(lambda n: client(n, fails_in), dir=folder, resume=True, **job, **{section: {**fields, "rounds": rounds}})
 
             with self.assertRaises(OSError):
                 run(name, 4, fails_in=[3])

@@ -74,6 +74,7 @@ func (w *world) restore() {
 	w.log("authority", "is restored", rec.Base.Timeline, rec.Base.Step)
 	w.audit.restored(rec.Sum(), len(all) == len(w.servers))
 	a.lost, a.record, a.written, a.led = false, rec.Encode(), w.bump(), *rec.Sum()
+	w.after(w.between(0, 3*time.Second), w.stateSpent)
 }
 
 // holding returns the job's checkpoints and decisions on the node's disk.

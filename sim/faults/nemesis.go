@@ -215,7 +215,7 @@ func (w *world) rescue() {
 // tooFew reports whether the job has halted because too few clients finished in time in repeated attempts at a round.
 func (w *world) tooFew() bool {
 	led := &w.auth.led
-	return w.hadNoUpdates() || w.siteKeptFailing() ||
+	return w.hadNoUpdates() || w.siteKeptFailing() || w.wasUncounted() ||
 		led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
 }
 

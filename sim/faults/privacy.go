@@ -2,9 +2,11 @@ package faults
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"tributary/aggregate"
+	"tributary/cluster/node/coord"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/ledger"
@@ -60,6 +62,12 @@ func (a *audit) auditBudget(led *ledger.State, d *ledger.Decision) {
 	if n := led.Spent.Charged(); n != a.charged {
 		a.w.fail("the privacy budget counts %d rounds, and %d have committed", n, a.charged)
 	}
+	if led.Uncounted && d.Kind == ledger.Open {
+		a.w.fail("round %d opens after a restore, before the spent rounds are stated", d.Step+1)
+	}
+	if d.Kind == ledger.Charge {
+		a.charged += d.Charged.Rounds
+	}
 	if d.Kind != ledger.Close {
 		return
 	}
@@ -78,4 +86,21 @@ func (a *audit) auditRestoredBudget(to *ledger.State, all bool) {
 		a.w.fail("the privacy budget counts %d rounds after the restore at step %d, and %d have committed", n, to.Base.Step, a.charged)
 	}
 	a.charged = to.Spent.Charged()
+}
+
+// stateSpent runs `tributary resume --spent-rounds` for a private job that was restored, until the job has that word.
+func (w *world) stateSpent() {
+	if led := &w.auth.led; led.Uncounted {
+		rounds := led.Spent.Charged() + w.plan.Seed%2
+		w.ask(func(c *coord.Coordinator, now time.Duration) []coord.Out {
+			outs, _, _ := c.RequestCharge(rounds, now) // The coordinator may be one of the lost store.
+			return outs
+		})
+		w.after(time.Second, w.stateSpent)
+	}
+}
+
+// wasUncounted reports whether the job has halted for that word.
+func (w *world) wasUncounted() bool {
+	return w.auth.led.Halted && strings.Contains(w.auth.led.Reason, "--spent-rounds")
 }

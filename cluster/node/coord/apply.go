@@ -66,6 +66,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.stop.restore()
 	c.clearHalt()
 	c.recovery.cancelResume()
+	c.recovery.setSpent(nil) // The record may be that of another restore.
 	c.rounds.restore(rec)
 	c.workers.noteChange()
 	told := len(c.outs)

@@ -64,6 +64,9 @@ func (x *clients) handleFailing(m *wire.Message, now time.Duration) {
 	}
 	x.failures[m.Worker] = f
 	switch {
+	case f.Reason == round.KeepsState && x.cfg.Privacy != nil: // The round stays open, so it is not charged.
+		x.requestHalt(fmt.Sprintf("site %s %s, and the privacy budget does not cover a state that clients keep between rounds: "+
+			"remove it from the client's code, then resume the job and restart the sites", m.Worker, f.Reason))
 	case x.able() >= x.cfg.Registration.Needed:
 		h := x.header(wire.Failing)
 		h.Step = m.Step

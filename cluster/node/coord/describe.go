@@ -51,6 +51,8 @@ func describe(d *ledger.Decision, made uint64) string {
 		return s
 	case ledger.Register:
 		return describeRegisters(d)
+	case ledger.Charge:
+		return fmt.Sprintf("a user has stated that %d further rounds are spent", d.Charged.Rounds)
 	case ledger.Steer:
 		if d.Ends {
 			return fmt.Sprintf("the steering process ends the job after round %d", made)

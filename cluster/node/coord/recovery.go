@@ -22,6 +22,7 @@ type recovery struct {
 
 	resume  bool                           // a resume was requested after a stop or a halt
 	from    *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
+	spent   *uint64                        // the rounds of [Coordinator.RequestCharge], or nil
 	damaged map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
 }
 
@@ -39,6 +40,9 @@ func (r *recovery) requestResume(from string) error {
 	}
 	if !resumable && !led.Halted {
 		return errors.New("the job is neither stopped nor halted")
+	}
+	if led.Uncounted {
+		return errors.New(r.uncounted())
 	}
 	ended := (led.AtStop() || led.Finished) && !led.Halted
 	needsTimeline := len(r.damaged) > 0 || r.placement.reshard != 0 || r.shards.blockedOnDisk()
@@ -140,6 +144,8 @@ func (r *recovery) dueHalt() *ledger.Decision {
 	switch {
 	case r.led.Finished:
 		return nil
+	case r.led.Uncounted && !r.led.Stopped:
+		return &ledger.Decision{Kind: ledger.Halt, Reason: r.uncounted()}
 	case r.halt == "":
 		return r.stop.dueFullHalt()
 	}

@@ -207,7 +207,9 @@ func unusable(err error) error {
 // callClient calls the method fit or evaluate of a client, and tells the parent where that client's state is.
 func (p *parent) callClient(ctx context.Context, via caller, method string, c worker.SiteCall, params []float32) (_ callResult, err error) {
 	x := call{Method: method, Client: c.Client, Round: c.Round, Config: c.ExactConfig}
-	if p.states != nil {
+	if p.spec.IsPrivate() {
+		x.State = &statePaths{Private: true}
+	} else if p.states != nil {
 		if x.State, err = p.states.begin(c, method == "fit"); err != nil {
 			return callResult{}, stateError(err)
 		}

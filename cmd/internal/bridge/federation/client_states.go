@@ -20,6 +20,8 @@ import (
 type statePaths struct {
 	Read  string `json:"read,omitempty"`  // empty if the client has no state yet
 	Write string `json:"write,omitempty"` // empty unless the call may change the state
+	// Private says that the job is private, so the client must keep no state.
+	Private bool `json:"private,omitempty"`
 	// Lost says that the client has trained before, and that a state which it had then is missing.
 	Lost bool `json:"lost,omitempty"`
 }

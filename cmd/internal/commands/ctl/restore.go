@@ -28,9 +28,6 @@ type RestoreCmd struct {
 // restored.
 func (c *RestoreCmd) Run(ctx context.Context) error {
 	if len(c.Jobs) == 1 && localrun.IsPath(c.Jobs[0]) {
-		if run, name, err := localrun.At(c.Jobs[0]); err == nil && !run.Active() && run.AwaitsConsent(name) {
-			return c.consent(ctx, run, name)
-		}
 		if _, err := locate(&c.ClusterFlags, query{job: &c.Jobs[0], instead: startAgain}); err != nil {
 			return err
 		}
@@ -68,25 +65,6 @@ func (c *RestoreCmd) Run(ctx context.Context) error {
 		}
 		return failed
 	})
-}
-
-// consent lets the next start of a run restore a private job.
-func (c *RestoreCmd) consent(ctx context.Context, run *localrun.Run, name string) error {
-	saved, err := run.Open(ctx, name)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(cli.Out, "job %q is private, and its folder has the checkpoint at %s %d, with a budget charged for %d rounds.\n"+
-		"If the job has trained further than this folder knows, as when it is a copy, those rounds are not counted.\n",
-		name, jobflags.StepUnit(saved.Record.Spec), saved.Step(), saved.Charged())
-	if err := c.confirm(ctx, "Continue with that budget?"); err != nil {
-		return err
-	}
-	if err := run.Consent(name); err != nil {
-		return err
-	}
-	fmt.Fprintf(cli.Out, "job %q is restored when the command that started the run is repeated\n", name)
-	return nil
 }
 
 // find returns the jobs that the user has asked to restore.
@@ -134,6 +112,8 @@ func listRestorations(all []admin.Restoration) error {
 		switch {
 		case r.Decided.Finished:
 			lost, then = "nothing", "is finished"
+		case r.Decided.Uncounted:
+			then = "waits for resume --spent-rounds"
 		case r.Decided.Stopped:
 			then = "stays stopped"
 		}

@@ -31,6 +31,7 @@ type ResumeCmd struct {
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
 	Set    []string `help:"Change a field first (the command fields says which can change); steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
 	Shards *int     `help:"Continue with this many shards; a running job is resharded and keeps its workers." placeholder:"N"`
+	follow.SpentFlag
 	follow.ForceFlag
 	follow.ClusterFlags
 }
@@ -47,6 +48,9 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
+		if err == nil && c.SpentRounds != nil {
+			err = recovery.ClusterAt(link, a).Charge(ctx, rec, *c.SpentRounds)
+		}
 		if err != nil {
 			return err
 		}

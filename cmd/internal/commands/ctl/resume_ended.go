@@ -9,23 +9,33 @@ import (
 	"tributary/internal/shell"
 )
 
-// query describes what the command looks for. Only a plain --from works on a run that has ended.
+// query describes what the command looks for. Only --from and --spent-rounds work on a run that has ended.
 func (c *ResumeCmd) query() query {
-	if c.From != "" && (len(c.Set) > 0 || c.Shards != nil) {
+	isRequest := c.From != "" || c.SpentRounds != nil
+	if isRequest && (len(c.Set) > 0 || c.Shards != nil) {
 		return query{job: &c.Job, instead: goBackOnly}
 	}
-	if c.From != "" && (!c.WaitIsExplicit() || localrun.IsPath(c.Job)) {
+	if isRequest && (!c.WaitIsExplicit() || localrun.IsPath(c.Job)) {
 		return query{job: &c.Job}
 	}
 	return query{job: &c.Job, instead: startAgain}
 }
 
 func goBackOnly(run *localrun.Run) string {
-	return "going back works without --set and --shards, and " + startAgain(run)
+	return "--from and --spent-rounds work without --set and --shards, and " + startAgain(run)
 }
 
-// request asks the next start of a run that has ended to go back.
+// request asks the next start of a run that has ended to go back, or to charge the spent rounds.
 func (c *ResumeCmd) request(run *localrun.Run) error {
+	if c.SpentRounds != nil {
+		if err := run.RequestCharge(c.Job, *c.SpentRounds); err != nil {
+			return err
+		}
+		fmt.Fprintf(cli.Out, "job %q is charged %d rounds in all when the command that started the run is repeated\n", c.Job, *c.SpentRounds)
+	}
+	if c.From == "" {
+		return nil
+	}
 	q, err := run.RequestResume(c.Job, c.From)
 	if err != nil {
 		return err

@@ -33,6 +33,7 @@ type DataCmd struct {
 	Scaling    string   `help:"How -o scales numbers, as data.scaling (default: standard)." enum:",standard,range" default:"" placeholder:"KIND" env:"-"`
 	Out        string   `short:"o" help:"Save the file's schema, or the combined schema, here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split      string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
+	Public     bool     `help:"State that the file's rows are public or invented, so that a private job may use and publish their schema." env:"-"`
 	JSON       bool     `name:"json" help:"Print JSON."`
 	rundir.OutputFlags
 }
@@ -43,6 +44,9 @@ type DataCmd struct {
 func (c *DataCmd) Run() error {
 	if c.File == "-" {
 		c.File = os.Stdin.Name()
+	}
+	if c.Public && c.Out == "" {
+		return errors.New("--public marks a saved schema: name its file with -o")
 	}
 	if c.Split == "" {
 		if err := c.CheckOutputs("-o", c.files(), rundir.Output{Path: c.Out, Kind: rundir.KindSchema}); err != nil {

@@ -17,6 +17,9 @@ func (c *DataCmd) combine() error {
 	if err != nil {
 		return err
 	}
+	if c.Public {
+		return errors.New("--public does not combine schemas, because those of sites describe protected rows: write the schema from one file of public or invented rows")
+	}
 	if flags := c.tableFlags(); len(flags) > 0 {
 		return fmt.Errorf("%s is for a table, and %s is a schema: use it where each site writes its schema", strings.Join(flags, ", "), c.File)
 	}

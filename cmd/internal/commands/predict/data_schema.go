@@ -58,6 +58,7 @@ func (c *DataCmd) save(site *dataset.SiteSchema, summary, doubt string) error {
 }
 
 func (c *DataCmd) writeSchema(path string, schema *dataset.SiteSchema) error {
+	schema.Public = c.Public
 	text, err := json.MarshalIndent(schema, "", "  ")
 	if err != nil {
 		return err

@@ -127,6 +127,23 @@ func (u *Runner) awaitsStart(ctx context.Context, auth authority.Authority) (boo
 	return true, nil
 }
 
+// charge gives a private job the rounds of --spent-rounds. Without that flag, it refuses to train a restored one.
+func (u *Runner) charge(ctx context.Context, auth authority.Authority) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	if rounds := u.cmd.SpentRounds; rounds != nil {
+		return recovery.ClusterAt(u.link, auth).Charge(ctx, u.rec, *rounds)
+	}
+	decided, err := admin.ReadDecided(ctx, auth, u.rec.Name, ledger.State{Keep: u.pipe.Checkpoints})
+	if err != nil {
+		return err
+	}
+	if led := decided.Sum(); led.Uncounted && (!led.Finished || u.cmd.From != "") {
+		return errors.New(watch.Uncounted(u.rec.Name, led.Spent.Charged(), "tributary up --resume "+shell.Quote(u.dir)))
+	}
+	return nil
+}
+
 // goOn resumes a stopped job or, with --from, rolls any job back to that checkpoint, and waits until the job runs. A
 // job whose processes were killed needs no request, because it recovers by itself.
 func (u *Runner) goOn(parent context.Context, auth authority.Authority) error {

@@ -38,6 +38,7 @@ type Cmd struct {
 	Resume string `help:"Resume the run in this folder; --set steps=N makes it longer." type:"existingdir" placeholder:"DIR"`
 	From   string `help:"With --resume: return to the checkpoint at this step, or to the start." placeholder:"STEP|start"`
 	Seeds  int    `help:"Run the job this many times with different seeds, and print mean and spread." default:"1" placeholder:"N"`
+	follow.SpentFlag
 }
 
 // RunFlags are the flags that control how a job runs on this machine. The commands `up` and `tune` share them.
@@ -64,6 +65,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	}
 	if c.From != "" {
 		return errors.New("--from selects a checkpoint of an earlier run: name its folder with --resume")
+	}
+	if c.SpentRounds != nil {
+		return errors.New("--spent-rounds is about an earlier run: name its folder with --resume")
 	}
 	spec, err := c.Load()
 	if err != nil {
@@ -363,6 +367,9 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		u.warnOfSteps(was)
 	}
 	if !fresh {
+		if err := u.charge(ctx, auth); err != nil {
+			return err
+		}
 		if err := u.goOn(ctx, auth); err != nil {
 			return err
 		}

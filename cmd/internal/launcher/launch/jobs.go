@@ -13,6 +13,7 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/measure"
@@ -117,6 +118,8 @@ func (l *launcher) resumeJobs(ctx context.Context) error {
 	for _, j := range jobs {
 		if j.state.Finished {
 			l.cluster.finished[j.rec.Name] = j.rec.Spec.StepCount()
+		} else if j.state.Uncounted {
+			return errors.New(watch.Uncounted(j.rec.Name, j.state.Spent.Charged(), "tributary resume "+shell.Quote(l.cmd.folder().PathOf(j.rec.Name))))
 		} else if err := l.resumeJob(ctx, j); err != nil && ctx.Err() == context.Canceled {
 			return ctx.Err()
 		} else if err != nil {

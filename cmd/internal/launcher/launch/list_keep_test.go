@@ -164,7 +164,13 @@ func TestPrivateJobIsNotFetched(t *testing.T) {
 			w.Errorf("the replacement has the jobs %v", jobs)
 		}
 		w.fillUp()
-		w.says(a, `job "private" is private and starts over, so the budget that it has spent is no longer counted`)
+		const refusal = `job "private" is private and was lost`
+		w.failWith(refusal, w.machines...)
+		w.startWith(func(*Cmd) {}, w.machines...) // A scheduler repeats the command.
+		w.failWith(refusal, w.machines...)
+		w.floor.Store(0)
+		w.startWith(func(c *Cmd) { c.Fresh, c.UntilFinished = true, false }, w.machines...)
+		w.trainPast(0, w.machines...)
 	})
 }
 

@@ -141,9 +141,6 @@ func (j *SavedJob) Checkpoint(ctx context.Context, progress func(string)) (*admi
 // Step returns the step of the job's checkpoint, as users count it.
 func (j *SavedJob) Step() uint64 { return j.plan.Progress(j.state.SavedSteps()) }
 
-// Charged returns the number of rounds that a restore charges to the budget of a private job.
-func (j *SavedJob) Charged() uint64 { return j.state.Spent.Charged() }
-
 // Status describes the job at its latest checkpoint.
 func (j *SavedJob) Status() watch.Status {
 	step := j.Step()

@@ -14,7 +14,7 @@ import (
 	"tributary/internal/shell"
 )
 
-// Requests takes jobs back to earlier checkpoints.
+// Requests takes jobs back to earlier checkpoints, and charges the rounds that restored private jobs have spent.
 //
 // `tributary resume JOB --from STEP` leaves a [localrun.Request] in the folder of a run that has ended. The launcher that
 // resumes the jobs first applies the requests of all machines. Each launcher then settles those in its own folder.
@@ -89,6 +89,10 @@ type dueRequest struct {
 
 // apply applies, for each job, the latest of the requests that are due. It changes no job if it refuses one of them.
 func (r Requests) apply(ctx context.Context, requests []localrun.Request, absent absences) error {
+	slices.SortStableFunc(requests, func(a, b localrun.Request) int { return cmp.Compare(b.Time, a.Time) })
+	if err := r.charge(ctx, requests); err != nil {
+		return err
+	}
 	due, err := r.latestDue(ctx, requests)
 	if err != nil {
 		return err
@@ -106,10 +110,28 @@ func (r Requests) apply(ctx context.Context, requests []localrun.Request, absent
 	return nil
 }
 
+// charge gives each restored private job the spent rounds of its first request that has them.
+func (r Requests) charge(ctx context.Context, requests []localrun.Request) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	for _, q := range requests {
+		if !q.Charges {
+			continue
+		}
+		j, err := r.Cluster.job(ctx, q.Job)
+		if j != nil && j.State.Uncounted && j.Record.SubmissionID() == q.Submission {
+			err = r.Cluster.Charge(ctx, j.Record, q.Spent)
+		}
+		if err != nil {
+			return fmt.Errorf("the request for job %q: %w", q.Job, err)
+		}
+	}
+	return nil
+}
+
 func (r Requests) latestDue(ctx context.Context, requests []localrun.Request) (due []dueRequest, err error) {
 	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
 	defer cancel()
-	slices.SortStableFunc(requests, func(a, b localrun.Request) int { return cmp.Compare(b.Time, a.Time) })
 	for _, q := range requests {
 		j, err := r.Cluster.job(ctx, q.Job)
 		if err != nil {
@@ -179,6 +201,8 @@ func (r Requests) settle(ctx context.Context, q localrun.Request) (string, error
 	switch {
 	case err != nil:
 		return "", err
+	case q.From == "" && q.Charges && j != nil:
+		return fmt.Sprintf("job %q has %d rounds charged to its privacy budget", q.Job, j.State.Spent.Charged()), nil
 	case q.From == "":
 		return fmt.Sprintf("warning: the request in %s is damaged, and is ignored", r.Folder.RequestPath(q.Job)), nil
 	case j != nil && q.IsDone(j.Record, &j.State):

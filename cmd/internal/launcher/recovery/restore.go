@@ -55,6 +55,9 @@ func (r *Restorer) Restore(ctx context.Context) error {
 		err = r.restoreFile(ctx, folders)
 	}
 	if err == nil {
+		err = r.checkPrivateJobs(ctx)
+	}
+	if err == nil {
 		r.tellLostJobs()
 	}
 	return err
@@ -82,13 +85,34 @@ func (r *Restorer) awaitsLostJob() bool {
 	return (hasNothing || len(r.lostJobs()) > 0) && v.Any(isAway) && !v[r.m.Place].HasBackup
 }
 
+// checkPrivateJobs returns an error if a private job that a launcher has seen is lost, because its script would start it
+// over with a new budget. The launchers remember such a job until they train.
+func (r *Restorer) checkPrivateJobs(ctx context.Context) error {
+	for _, s := range r.m.view() {
+		for _, j := range s.Seen {
+			if !j.Private || r.file.Fresh {
+				continue
+			}
+			stored, err := r.c.job(ctx, j.Name)
+			if stored == nil && err == nil {
+				_, err = r.c.Store.Get(ctx, admin.DeletedPrefix+j.Name)
+			}
+			if errors.Is(err, authority.ErrNotFound) {
+				return fmt.Errorf("job %q is private and was lost, and starting it over would forget the budget that it has spent: "+
+					"bring back its machines, name a backup with --from, or start once with --fresh and without --until-finished, "+
+					"which deletes this command's jobs and spends a new budget", j.Name)
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 func (r *Restorer) tellLostJobs() {
 	for _, j := range r.lostJobs() {
 		if j.Step > 0 {
 			r.tell(fmt.Sprintf("warning: job %q starts over, because its checkpoint at step %d was lost with the machines that had it", j.Name, j.Step))
-		}
-		if j.Private {
-			r.tell(fmt.Sprintf("warning: job %q is private and starts over, so the budget that it has spent is no longer counted", j.Name))
 		}
 	}
 }

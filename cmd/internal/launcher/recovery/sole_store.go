@@ -13,7 +13,6 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/internal/shell"
 )
 
 // SoleStore restores the jobs of a run without a list whose store is lost, damaged, or older than the checkpoints.
@@ -28,9 +27,6 @@ type SoleStore struct {
 func (s SoleStore) Restore(ctx context.Context) error {
 	for _, name := range s.Folder.Jobs() {
 		if err := s.restore(ctx, name); err != nil {
-			return err
-		}
-		if err := s.Folder.ForgetConsent(name); err != nil {
 			return err
 		}
 	}
@@ -48,9 +44,6 @@ func (s SoleStore) restore(ctx context.Context, name string) error {
 			s.Folder.Dir, name, err)
 	case r == nil:
 		return nil
-	case r.Job.Spec.IsPrivate() && !r.Decided.Finished && !s.Folder.HasConsent(name):
-		return errors.Join(fmt.Errorf("the store in %s is damaged or outdated, and job %q is private, so a restore may forget spent budget: "+
-			"confirm the budget with: tributary restore %s", s.Folder.Dir, name, shell.Quote(s.Folder.PathOf(name))), s.Folder.AskConsent(name))
 	}
 	if err := r.Do(ctx, s.Store); err != nil {
 		return fmt.Errorf("job %q is not restored: %w", name, err)
