@@ -55,6 +55,9 @@ long-browser: ## all web pages in Chromium; needs a PYTHON with torch
 long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 	.ci/lint-kubernetes
 
+long-compose: ## deploy/compose.yaml on the volumes of the latest release; needs a running container engine
+	TRIBUTARY_LONG=1 $(MAKE) compose-test
+
 long-cluster: ## brokers, connections and servers
 	$(LONG_TEST) ./cluster/... ./comm/...
 
