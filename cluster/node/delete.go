@@ -65,7 +65,7 @@ func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority
 			return err
 		}
 	}
-	const firstRelease = 2 // its numerics version
+	const firstRelease = 2                                            // its numerics version
 	if err := dir.Migrate(rec.Numerics == firstRelease); err != nil { // A shard that needs one of them reports that.
 		n.opts.Logger.Warn("any checkpoints of the first release are not converted; restart this server to try again", "job", rec.Name, "err", err)
 	}
