@@ -1,6 +1,9 @@
 """Hooks and clients exchange any arrays: tributary.Bulk on the way down, and results of any shapes on the way up."""
 
 import concurrent.futures
+import os
+import random
+import tempfile
 import unittest
 
 import numpy as np
@@ -8,6 +11,7 @@ import torch
 
 import tributary
 from test_simulate import InFolder
+from tributary._federated.parallel.shared_file import LARGE, Reader, Writer
 
 COLUMNS = 40_000  # The masks of a round exceed the limit of a config.
 MASKS = [np.arange(COLUMNS) % (number + 1) == 0 for number in range(3)]
@@ -92,6 +96,33 @@ class AnyArrays(InFolder):
         ):
             with self.subTest(text), self.assertRaisesRegex(tributary.Invalid, text):
                 tributary.simulate(make_client, hooks=own, **JOB)
+
+
+class SharedFile(unittest.TestCase):
+    def setUp(self):
+        file = tempfile.TemporaryFile()
+        self.addCleanup(file.close)
+        self.fd = file.fileno()
+
+    def test_a_shared_value_is_written_once_and_read_once_in_each_process(self):
+        writer, reader, shared = Writer(self.fd), Reader(self.fd), os.urandom(10 * LARGE)
+        parcels = [writer.pack({"bulk": shared, "client": n}, n % 4) for n in range(20)]
+        self.assertEqual(os.fstat(self.fd).st_size, len(shared))
+        self.assertLess(max(len(pickled) for pickled, _ in parcels), 100)
+        self.assertEqual(reader.unpack(parcels[0]), {"bulk": shared, "client": 0})
+        self.assertIs(reader.unpack(parcels[4])["bulk"], reader.unpack(parcels[8])["bulk"])
+
+    def test_room_is_used_again_but_never_while_a_reader_needs_it(self):
+        rng = random.Random(0)
+        strings = [rng.randbytes(rng.randint(LARGE, 3 * LARGE)) for _ in range(60)]
+        writer, readers, unread = Writer(self.fd), [Reader(self.fd) for _ in range(3)], {}
+        for _ in range(500):
+            n = rng.randrange(3)
+            if n in unread:
+                self.assertEqual(readers[n].unpack(unread[n][0]), unread[n][1])
+            value = rng.choices(strings, k=rng.randint(0, 2))
+            unread[n] = writer.pack(value, n), value
+        self.assertLess(os.fstat(self.fd).st_size, sum(map(len, strings)) / 3)
 
 
 if __name__ == "__main__":

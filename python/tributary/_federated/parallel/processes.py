@@ -1,43 +1,15 @@
-"""Starts, replaces and ends the processes of `simulate(processes=…)`."""
+"""Runs the calls of `simulate(processes=…)` in processes that have a copy of the clients' code."""
 
-import contextlib
-import glob
-import json
 import logging
 import os
-import signal
-import subprocess
 import sys
-import time
-import weakref
-from multiprocessing.connection import Pipe
 from typing import Any, Optional
 
-from ...errors import TributaryError
 from ...worker import _anonymous
 from ..clients import Clients
 from . import outcomes
+from .interpreters import Interpreters
 from .snapshot import Snapshot
-
-log = logging.getLogger("tributary")
-
-DEATHS = 3  # A call that has ended this many processes ends the run.
-EXIT_SECONDS = 10  # After a run, the processes have this long to close their files.
-# A fork would be faster, but CUDA fails in it.
-PROGRAM = (
-    "import json, sys; sys.path[:] = json.loads(sys.argv[1]); "
-    f"from {__package__}.client_process import serve; serve(*map(int, sys.argv[2:]))"
-)
-
-_live: "weakref.WeakSet[_Process]" = weakref.WeakSet()
-
-
-def _close_pipes_after_fork() -> None:
-    for process in _live:  # A loader of the script would otherwise keep the processes alive after the script.
-        process.close_pipes()
-
-
-os.register_at_fork(after_in_child=_close_pipes_after_fork)
 
 
 class Processes:
@@ -45,152 +17,40 @@ class Processes:
 
     def __init__(self, clients: Clients, snapshot: Snapshot, memory: int) -> None:
         """`memory` is the file that the Go worker shares."""
-        self._clients = clients
         self._snapshot: Optional[Snapshot] = snapshot
         self._classes = snapshot.classes
-        self._files = (memory, _anonymous())
-        self._environment = {"OMP_NUM_THREADS": "1", "PYTHONHASHSEED": "0", **os.environ}
-        self._folder = os.getcwd()
-        self._gpus = _gpus()
-        self._all: list[_Process] = []
+        self._file = _anonymous()
+        self._interpreters = Interpreters(
+            f"{__package__}.client_process",
+            greeting=lambda: (memory, self._file, sys.argv, _log_levels()),
+            where=clients.where,
+            files=(memory, self._file),
+        )
 
     def start(self, call: dict) -> None:
         """Starts a call."""
-        idle = next((process for process in self._all if process.call is None), None)
-        if idle is None:
-            idle = self._new_process(len(self._all))
-            self._all.append(idle)
-        idle.start(call)
+        if self._snapshot:
+            with open(self._file, "wb", closefd=False) as file:
+                self._snapshot.write(file)
+            self._snapshot = None
+        self._interpreters.start(call)
 
     def waitables(self) -> list[Any]:
         """Returns what becomes readable when a call has ended."""
-        return [process.pipe for process in self._all if process.call]
+        return self._interpreters.waitables()
 
     def finished(self, ready: list[Any]) -> list[tuple[dict, outcomes.Outcome]]:
         """Returns the calls that have ended, and repeats those whose process has died."""
-        ended = []
-        for index, process in enumerate(self._all):
-            if not process.call or process.pipe not in ready:
-                continue
-            call = process.call
-            if data := process.receive():
-                ended.append((call, outcomes.loads(data, self._classes)))
-            else:
-                self._replace(index, call)
-        return ended
+        return [(call, outcomes.loads(data, self._classes)) for call, data in self._interpreters.finished(ready)]
 
     def close(self, finished: bool) -> None:
         """Ends the processes and their loaders, which happens at once unless the run has finished."""
-        with contextlib.ExitStack() as stack:
-            stack.callback(os.close, self._files[1])
-            for process in self._all:
-                stack.callback(process.kill)
-            for process in self._all:  # This is done first, because waiting for one process takes a while.
-                stack.callback(process.signal_kill)
-            if finished:
-                deadline = time.monotonic() + EXIT_SECONDS
-                for process in self._all:
-                    process.send(None)
-                for process in self._all:
-                    process.wait_until(deadline)
-
-    def _new_process(self, index: int) -> "_Process":
-        if self._snapshot:
-            with open(self._files[1], "wb", closefd=False) as file:
-                self._snapshot.write(file)
-            self._snapshot = None
-        gpu = {"CUDA_VISIBLE_DEVICES": self._gpus[index % len(self._gpus)]} if self._gpus else {}
         try:
-            return _Process(self._files, {**self._environment, **gpu}, self._folder)
-        except OSError as e:
-            raise TributaryError(f"cannot start process {index + 1}: {e}; resume with fewer processes=") from None
-
-    def _replace(self, index: int, call: dict) -> None:
-        death = f"the process of {self._clients.where(call)} {_describe(self._all[index].kill())}"
-        deaths = call.get("deaths", 0) + 1
-        if deaths == DEATHS:
-            raise TributaryError(
-                f"{death}, and that call has now ended {DEATHS} processes: "
-                "if memory is short, resume with fewer processes="
-            )
-        log.warning("%s, so a new process repeats the call", death)
-        self._all[index] = self._new_process(index)
-        self._all[index].start({**call, "deaths": deaths})
-
-
-class _Process:
-    """One fresh interpreter, which leads a process group with its loaders. `call` is the call that it works on."""
-
-    def __init__(self, files: tuple[int, int], environment: dict[str, str], folder: str) -> None:
-        self.call: Optional[dict] = None
-        self.pipe, their_pipe = Pipe()
-        their_lifeline, self._lifeline = Pipe(duplex=False)
-        _live.add(self)
-        with their_pipe, their_lifeline:
-            fds = (their_pipe.fileno(), their_lifeline.fileno(), *files)
-            flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
-            self._process = subprocess.Popen(
-                [sys.executable, *flags, "-c", PROGRAM, json.dumps(list(map(str, sys.path))), *map(str, fds)],
-                env=environment,
-                cwd=folder,
-                pass_fds=fds,
-                stdin=subprocess.DEVNULL,
-                start_new_session=True,  # Ctrl-C is for the script to handle.
-            )
-        self.send((sys.argv, _log_levels()))
-
-    def start(self, call: dict) -> None:
-        self.call = call
-        self.send(call)
-
-    def send(self, message: Any) -> None:
-        with contextlib.suppress(OSError):  # The process has died, which receive will show.
-            self.pipe.send(message)
-
-    def receive(self) -> Optional[bytes]:
-        """Returns the pickled outcome of the call, or None if the process is ending."""
-        self.call = None
-        try:
-            return self.pipe.recv_bytes()
-        except (EOFError, OSError):
-            self.wait_until(time.monotonic() + EXIT_SECONDS)  # Our signal should not replace its own status.
-            return None
-
-    def wait_until(self, deadline: float) -> None:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(max(deadline - time.monotonic(), 0))
-
-    def signal_kill(self) -> None:
-        if not self._lifeline.closed:
-            with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses a group of zombies.
-                os.killpg(self._process.pid, signal.SIGKILL)
-        self.close_pipes()
-
-    def kill(self) -> int:
-        """Ends the process group, and returns the process's status."""
-        self.signal_kill()
-        return self._process.wait()
-
-    def close_pipes(self) -> None:
-        self.pipe.close()
-        self._lifeline.close()
-
-
-def _describe(status: int) -> str:
-    if status >= 0:
-        return f"exited with status {status}"
-    names = {number.value: number.name for number in signal.Signals}
-    return f"was ended by {names.get(-status, f'signal {-status}')}"
+            self._interpreters.close(finished)
+        finally:
+            os.close(self._file)
 
 
 def _log_levels() -> dict[str, int]:
     loggers = {"": logging.root, **logging.root.manager.loggerDict}
     return {name: x.level for name, x in loggers.items() if isinstance(x, logging.Logger) and (x.level or not name)}
-
-
-def _gpus() -> list[str]:
-    """Returns the GPUs that the script may use, as entries of CUDA_VISIBLE_DEVICES."""
-    if "CUDA_VISIBLE_DEVICES" in os.environ:
-        return [name.strip() for name in os.environ["CUDA_VISIBLE_DEVICES"].split(",") if name.strip()]
-    torch = sys.modules.get("torch")
-    return [str(i) for i in range(torch.cuda.device_count() if torch else len(glob.glob("/dev/nvidia[0-9]*")))]
