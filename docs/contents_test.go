@@ -50,7 +50,8 @@ var contents = []chapter{
 		{"sites.md", "Real sites", 2000, "How do hospitals or other sites train together on their own CSV files or with their own code?"},
 		{"privacy.md", "Privacy", 1200, "What does the server see? How do I use differential privacy and secure aggregation?"},
 		{"decentralised.md", "Decentralised training", 1000, "How do nodes train with D-SGD, by averaging with their neighbours?"},
-		{"flower.md", "Coming from Flower", 450, "What are Flower's names here, and what differs?"},
+		{"flower.md", "Run a Flower app", 1200, "How do I simulate, resume and deploy an unchanged Flower app, and what differs?"},
+		{"flower-porting.md", "Port a Flower app", 450, "What are Flower's names here?"},
 		{"aggregation.md", "Aggregation", 300, "How do I combine gradients by another rule than the mean, such as the median?"},
 	}},
 	{"Operate a cluster", []listedPage{

@@ -260,7 +260,7 @@ class Clients(ClusterCase):
 
     def test_page(self):
         """The Python blocks of the pages on federated jobs and nodes, with the data and the functions that a reader has."""
-        pages = "".join((HERE.parents[1] / "docs" / page).read_text() for page in ("simulations.md", "flower.md", "decentralised.md"))
+        pages = "".join((HERE.parents[1] / "docs" / page).read_text() for page in ("simulations.md", "flower-porting.md", "decentralised.md"))
         text = "\0".join(re.findall(r"```python\n([^`]*(?:steer|load_data|run_nodes)\([^`]*)```", pages))
         text = re.sub(r'"rounds": \d+', '"rounds": 2', text).replace("processes=8", "processes=1")
         text = re.sub(r', creds="[^"]*"', "", text).replace("tributary.simulate(make_client,", "simulate(make_client,")

@@ -4,6 +4,7 @@ package federation
 
 import (
 	"context"
+	"maps"
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
@@ -11,7 +12,7 @@ import (
 
 // Operations lists the federated requests. It implements [training.Options.Extension].
 func Operations(s *training.Session) attach.Operations {
-	return attach.Operations{
+	all := attach.Operations{
 		"simulate": withCalls(s, (*parent).simulate),
 		"submit":   withCalls(s, (*parent).submitFederated, s.NeedsAdmin("tributary.submit")),
 		"serve":    withCalls(s, (*parent).serveSites, s.NeedsAdmin("tributary.run_server")),
@@ -20,6 +21,8 @@ func Operations(s *training.Session) attach.Operations {
 		"steer":    withCalls(s, (*parent).steer, s.NeedsAdmin("tributary.steer")),
 		opReturn:   attach.Do(strayReturn), // During a call, [parent.call] reads this request itself.
 	}
+	maps.Copy(all, relayOperations(s))
+	return all
 }
 
 // withCalls returns the operation that runs a method of a new [parent].

@@ -75,6 +75,9 @@ func (s *servedSite) open(ctx context.Context, q *clientRequest, text []byte) er
 	if err := json.Unmarshal(text, &g); err != nil {
 		return fmt.Errorf("the script has sent a malformed greeting: %w", err)
 	}
+	if g.Record == nil {
+		return attach.ErrUsage.Errorf("its server runs a Flower app: join it with tributary flower site")
+	}
 	p.script = g.Script
 	rec, err := job.DecodeRecord(g.Record)
 	if err != nil {

@@ -3,7 +3,7 @@
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-round bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
 .PHONY: bench-links bench-goodput bench-machines bench-return bench-growth bench-launchers
-.PHONY: bench-sites bench-run-server bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
+.PHONY: bench-flower bench-sites bench-run-server bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
 LINES = $(if $(filter 1,$(JSON)),--json)
@@ -113,6 +113,13 @@ bench-sites: ## registered clients: traffic when not invited, bytes when cut off
 
 bench-run-server: build ## a round of run_server beside submit on a slow link, and the script's memory; needs root and make python-current
 	for what in link memory; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_run_server.py $$what || exit; done
+
+# Ray and Flower's own pins would disturb the environment of the tests.
+FLOWER_ENV ?= $(dir $(CURRENT_ENV))python-flower
+bench-flower: build ## tributary flower simulate beside Flower's simulation on Ray; needs root and make python-current; ROWS="study nodes large"
+	[ -e "$(FLOWER_ENV)/bin/python" ] || $(CURRENT_PYTHON) -m venv "$(FLOWER_ENV)"
+	"$(FLOWER_ENV)/bin/python" -m pip install -q "$(subst flwr,flwr[simulation],$(filter flwr==%,$(CURRENT_PYPI)))"
+	TRIBUTARY_PS=bin/ps PYTHONPATH=$(CURDIR)/python "$(FLOWER_ENV)/bin/python" python/benchmarks/bench_flower.py $(ROWS)
 
 bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
 	TRIBUTARY_FIGURES=1 $(PLAIN) $(TEST) -count=1 -v -run TestManyWorkersFigures ./e2e

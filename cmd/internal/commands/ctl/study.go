@@ -46,11 +46,14 @@ func errServed(name string) error {
 // errStudyHasNoCluster is the answer of the commands that cannot work on the study in dir.
 func errStudyHasNoCluster(dir string) error {
 	return fmt.Errorf("%s holds a study, which its script controls, and this command needs a job of a cluster; "+
-		"the commands status, model and web read the folder. %s", dir, rundir.ResumeScript)
+		"the commands status, model and web read the folder. %s", dir, rundir.ResumeHint(dir))
 }
 
 // takeStudy saves the latest model of the study in dir.
 func (c *ModelCmd) takeStudy(dir string) error {
+	if rundir.IsFlower(dir) {
+		return fmt.Errorf("%s holds a study of a Flower app, and only that app has the model: save it in the ServerApp, for example from the result of strategy.start", dir)
+	}
 	spec, err := rundir.ReadJob(dir)
 	if err != nil {
 		return err
@@ -88,11 +91,11 @@ func stopStudy(dir string) error {
 		return err
 	}
 	if s.State == watch.Running {
-		return fmt.Errorf("the study in %s ends with its script: press Ctrl-C there, or send the script SIGTERM, which saves the completed rounds. %s", dir, rundir.ResumeScript)
+		return fmt.Errorf("the study in %s ends with its script: press Ctrl-C there, or send the script SIGTERM, which saves the completed rounds. %s", dir, rundir.ResumeHint(dir))
 	}
-	line := fmt.Sprintf("job %q is %s at round %d of %d", s.Job, s.State, s.Step, s.Steps)
+	line := fmt.Sprintf("job %q is %s at round %s", s.Job, s.State, s.progress())
 	if s.State != watch.Finished {
-		line += ". " + rundir.ResumeScript
+		line += ". " + rundir.ResumeHint(dir)
 	}
 	fmt.Fprintln(cli.Out, line)
 	return nil
@@ -101,6 +104,9 @@ func stopStudy(dir string) error {
 // errBackupOfStudy says how to back up the study in dir.
 func errBackupOfStudy(dir string) error {
 	how := "copy " + dir
+	if rundir.IsFlower(dir) {
+		return fmt.Errorf("the backup of a study is a copy of its folder: %s while its command does not run; real sites must copy their --dir at the same time", how)
+	}
 	if rundir.Locked(dir) {
 		how = fmt.Sprintf("end its script with Ctrl-C, copy %s, and run the script again with resume=True", dir)
 	}

@@ -33,6 +33,7 @@ type folder struct {
 	dir  string // the run's path within root
 
 	launched bool // The job was started by `tributary run`, so the folder has a job record instead of a job file.
+	flower   bool // The folder is that of `tributary flower`, and has no job file either.
 }
 
 // at returns the path of the run's folder, for use in commands.
@@ -80,6 +81,9 @@ func (f *folder) sites(live bool) rundir.SiteStatus {
 func (f *folder) jobSource() string {
 	if f.launched {
 		return export.LabelFile
+	}
+	if f.flower {
+		return rundir.FlowerFile
 	}
 	return rundir.JobFile
 }
@@ -139,7 +143,8 @@ type runSearch struct {
 // visit adds the run in dir, or else those up to depth levels below it.
 func (s *runSearch) visit(root *os.Root, dir, id string, depth int) {
 	if written, ok := isRun(root, dir); ok {
-		s.add(&folder{id: id, root: root.Name(), dir: dir}, written)
+		_, err := root.Stat(path.Join(dir, rundir.FlowerFile))
+		s.add(&folder{id: id, root: root.Name(), dir: dir, flower: err == nil}, written)
 		return
 	}
 	for name, j := range launchedJobs(root, dir) {
@@ -169,7 +174,7 @@ func (s *runSearch) add(f *folder, written time.Time) {
 
 // isRun reports whether a folder holds a run, and returns the time of the run's latest write.
 func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
-	for _, name := range []string{rundir.JobFile, rundir.MetricsFile, rundir.RoundsFile, rundir.SummaryFile} {
+	for _, name := range []string{rundir.JobFile, rundir.FlowerFile, rundir.MetricsFile, rundir.RoundsFile, rundir.SummaryFile} {
 		if st, err := root.Stat(path.Join(dir, name)); err == nil && st.Mode().IsRegular() {
 			if st.ModTime().After(newest) {
 				newest = st.ModTime()

@@ -81,6 +81,9 @@ var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: w
 func (s *Server) rowOf(f *folder) row {
 	e := f.end(false)
 	settings := s.jobFiles.get(f, f.jobSource(), func() settings {
+		if f.flower {
+			return flowerSettings(f.flowerStudy())
+		}
 		file, _ := f.jobFile() // A file that cannot be read counts as damaged.
 		return parseSettings(file)
 	})

@@ -207,6 +207,9 @@ func (r *run) say() watch.Verdict {
 	if v.Command != "" && r.folder.launched {
 		v.Hint = "To resume, repeat the command that started the run."
 		v.Command = ""
+	} else if v.Command != "" && r.folder.flower {
+		v.Hint = rundir.ResumeFlower
+		v.Command = ""
 	} else if v.Command != "" && len(r.sites.Sites) > 0 {
 		v.Hint = rundir.ResumeScript
 		v.Command = ""

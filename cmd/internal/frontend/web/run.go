@@ -209,6 +209,9 @@ func (r *run) left() watch.Status {
 
 // readSpec reads as much of a run's job file as it can. The file may be damaged or come from another version.
 func readSpec(f *folder) *job.Spec {
+	if f.flower {
+		return f.flowerStudy().Spec()
+	}
 	s := &job.Spec{}
 	if b, err := f.jobFile(); err == nil {
 		if err := yaml.Unmarshal(b, s); err != nil && s.Name == "" {

@@ -24,6 +24,8 @@ type SiteStatus struct {
 	Quorum   int          `json:"quorum,omitempty"`
 	// EvaluatesOnly says that the job has zero rounds.
 	EvaluatesOnly bool `json:"evaluates_only,omitempty"`
+	// Flower says that the server is `tributary flower server`.
+	Flower bool `json:"flower,omitempty"`
 }
 
 // Site is one site in a [SiteStatus].
@@ -71,6 +73,10 @@ func (s *SiteStatus) Wait(now time.Time) *watch.Wait {
 		texts = append(texts[:most], fmt.Sprintf("%d more", len(texts)-most))
 	}
 	w.Text = strings.Join(texts, "; ")
+	if s.Round == 0 && s.Flower {
+		w.Text += ", to learn that the study has finished"
+		return w
+	}
 	if s.Round == 0 {
 		w.Text += ", to fetch the final model"
 		return w
@@ -82,6 +88,8 @@ func (s *SiteStatus) Wait(now time.Time) *watch.Wait {
 	}
 	w.Hint = s.wayOut(awaited[:max(len(unreachable), 1)])
 	switch deadline := time.Duration(s.Deadline); {
+	case s.Flower:
+		w.Hint = "A site continues with the same command. The app's timeout ends the wait, unless the server has --reproducible"
 	case s.isBeforeDeadline(now):
 		w.Hint = fmt.Sprintf("The run continues at its deadline of %v if it has its quorum of %d", deadline, s.Quorum)
 	case deadline > 0:

@@ -13,8 +13,11 @@ import (
 	"tributary/watch"
 )
 
-// IsStudy reports whether dir is the folder of a run of tributary.simulate or tributary.run_server.
+// IsStudy reports whether dir is the folder of a run of tributary.simulate, tributary.run_server or tributary flower.
 func IsStudy(dir string) bool {
+	if IsFlower(dir) {
+		return true
+	}
 	spec, err := ReadJob(dir)
 	return err == nil && spec.CallsClients() && Exists(filepath.Join(dir, LockFile)) && !Exists(filepath.Join(dir, PortFile))
 }

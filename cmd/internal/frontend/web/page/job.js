@@ -37,7 +37,7 @@ export function jobPage(main, id) {
     const recent = (run.curves.steps_per_second?.stretches || []).slice(-8), pace = recent.reduce((a, x) => a + x[5], 0) / recent.length || s.steps_per_second;
     const stuck = m.say.level === 'stuck', left = going && !stuck && pace > 0 && s.steps > s.step && span((s.steps - s.step) / pace);
     const now = stuck ? 0 : s.steps_per_second || 0;
-    const list = [[`${int(s.step)} of ${int(s.steps)}`, unit + 's'], [left, 'left'], [going && rate(now), unit + 's/s'], [m.seconds && (m.seconds < 10 ? m.seconds.toFixed(1) + ' s' : span(m.seconds)), 'long'],
+    const list = [[s.step > s.steps ? int(s.step) : `${int(s.step)} of ${int(s.steps)}`, unit + 's'], [left, 'left'], [going && rate(now), unit + 's/s'], [m.seconds && (m.seconds < 10 ? m.seconds.toFixed(1) + ' s' : span(m.seconds)), 'long'],
       [s.loss && figure(s.loss), 'loss'], ...(s.measures || []).slice(0, 2).map((x) => [valued(x.value, x), x.title]), [s.checkpoint && int(s.checkpoint), 'latest checkpoint']];
     fill(facts, list, () => list.filter((f) => f[0]).map(([v, k]) => el('span', {}, el('b', {}, v), ' ' + k)));
     say.say(m.say);

@@ -1,0 +1,1 @@
+"""Runs unchanged Flower apps for the command `tributary flower` (docs/flower.md)."""
