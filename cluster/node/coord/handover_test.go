@@ -157,6 +157,23 @@ func TestHandoverWaitsForReportsOfACheckpoint(t *testing.T) {
 	o.placed("ps-1 ps-2", "ps-2 ps-1")
 }
 
+// The new primary of shard 1 lacks the file that its predecessor has written.
+func TestCheckpointIsRecordedAfterAHandover(t *testing.T) {
+	o := exposed(t, 0)
+	o.c.cfg.CutEvery = 4
+	for k := range 2 {
+		o.fromPrimary(k, wire.Header{Kind: wire.Saved, Step: 4})
+	}
+	o.standAtBarrier()
+	o.placed("ps-1 ps-2", "ps-2 ps-1")
+	o.beats[0].Files = files(4, 0, 1)
+	o.reach(o.c.led.LastHandover.Step)
+	o.pass(copyPatience + time.Second)
+	if got := o.c.led.SavedSteps(); got != 4 {
+		t.Errorf("the latest checkpoint is at step %d, want 4", got)
+	}
+}
+
 func TestBarrierOvertakesAFastJob(t *testing.T) {
 	o := exposed(t, 0)
 	o.fromPrimary(0, wire.Header{Kind: wire.Held, Seq: o.c.stop.hold.n, Step: 7, Lo: 20, Free: 20})
