@@ -27,7 +27,7 @@ type Round struct {
 	// FitSums and ClientSums are the sums of those metrics that are lists.
 	FitSums    map[string][]float64 `json:"fit_sums,omitempty"`
 	ClientSums map[string][]float64 `json:"client_sums,omitempty"`
-	// PartialSums describes those sums that lack some of the clients that were counted.
+	// PartialSums describes those sums and means that lack some of the clients that were counted.
 	PartialSums []PartialSum `json:"partial_sums,omitempty"`
 	// EvaluatedBy names the sites of run_server whose evaluation has counted.
 	EvaluatedBy []string `json:"evaluated_by,omitempty"`
@@ -54,7 +54,7 @@ func (r *Round) Measured() []measure.Value {
 func (r *Round) SetFit(answers []measure.Answer) (loss float64) {
 	mean, n := measure.Average(answers)
 	r.FitMetrics, r.FitSums = mean.Metrics, mean.Lists
-	r.noteSums("fit", mean.Lists, answers, n)
+	r.noteSums("fit", mean, answers, n)
 	return mean.Loss
 }
 
@@ -62,9 +62,12 @@ func (r *Round) SetFit(answers []measure.Answer) (loss float64) {
 // are skipped.
 func (r *Round) SetEvaluation(answers []measure.Answer) {
 	if mean, n := measure.Average(answers); n > 0 {
-		r.Judged = &Judged{Judges: n, ClientAccuracy: mean.Metrics[measure.Accuracy.Name], ClientLoss: mean.Loss}
+		r.Judged = &Judged{Judges: n, ClientLoss: mean.Loss}
+		if accuracy, ok := mean.Metrics[measure.Accuracy.Name]; ok {
+			r.ClientAccuracy = &accuracy
+		}
 		r.ClientMetrics, r.ClientSums = mean.Metrics, mean.Lists
-		r.noteSums("evaluate", mean.Lists, answers, n)
+		r.noteSums("evaluate", mean, answers, n)
 	}
 }
 
@@ -106,9 +109,9 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 // Judged is the result of evaluating the model on the clients' own examples after a round, weighted by their numbers of
 // examples. It is also named [ClientEval].
 type Judged struct {
-	Judges         int     `json:"judges"` // number of clients that evaluated
-	ClientAccuracy float64 `json:"client_accuracy"`
-	ClientLoss     float64 `json:"client_loss,omitempty"` // absent if it is not finite
+	Judges         int      `json:"judges"`                    // number of clients that evaluated
+	ClientAccuracy *float64 `json:"client_accuracy,omitempty"` // nil unless a client has reported an accuracy
+	ClientLoss     float64  `json:"client_loss,omitempty"`     // absent if it is not finite
 }
 
 // ClientEval is the result of evaluating the model on the clients' own examples. It is an alias because [Round] embeds

@@ -10,6 +10,20 @@ import (
 	"tributary/privacy"
 )
 
+func TestRoundOmitsAndNamesMissingNumbers(t *testing.T) {
+	answer := func(name string, x float64) measure.Answer {
+		return measure.Answer{Examples: 1, Metrics: map[string]float64{"all": 1, name: x}}
+	}
+	var r Round
+	r.SetEvaluation([]measure.Answer{answer("auc", 0.5), answer("auc", math.NaN()), {}})
+	if want := []PartialSum{{"evaluate", "auc", 1, 2}}; !slices.Equal(r.PartialSums, want) || r.ClientAccuracy != nil {
+		t.Errorf("recorded %v and the accuracy %v, want %v and none", r.PartialSums, r.ClientAccuracy, want)
+	}
+	if r.SetEvaluation([]measure.Answer{answer("accuracy", 0)}); r.ClientAccuracy == nil {
+		t.Error("an accuracy of 0 is absent")
+	}
+}
+
 func TestRoundNamesPartialSums(t *testing.T) {
 	answer := func(name string, list ...float64) measure.Answer {
 		return measure.Answer{Examples: 1, Lists: map[string][]float64{"all": {1}, name: list}}

@@ -59,7 +59,7 @@ func SumClientEvals(of []ClientEval) *watch.Judged {
 	}
 	out := &watch.Judged{Judges: len(of)}
 	if all.n > 0 {
-		out.ClientAccuracy, out.ClientLoss = float64(all.correct)/float64(all.n), all.loss/float64(all.n)
+		out.ClientAccuracy, out.ClientLoss = new(float64(all.correct)/float64(all.n)), all.loss/float64(all.n)
 	}
 	if math.IsNaN(out.ClientLoss) || math.IsInf(out.ClientLoss, 0) { // JSON has no such numbers
 		out.ClientLoss = 0

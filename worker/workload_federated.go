@@ -101,8 +101,8 @@ func (r *federatedWorkload) Evaluate(updates uint64, params []float32) []measure
 	}
 	var sum watch.Round
 	r.clients.task.SetClientEvals(&sum, results)
-	if sum.Judged != nil && !r.clients.task.Train.Continuous {
-		values = append(values, measure.ClientAccuracy.Of(sum.ClientAccuracy))
+	if sum.Judged != nil && sum.ClientAccuracy != nil {
+		values = append(values, measure.ClientAccuracy.Of(*sum.ClientAccuracy))
 	}
 	return append(values, sum.ClientValues()...)
 }

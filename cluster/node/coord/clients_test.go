@@ -180,7 +180,7 @@ func TestEvaluationAtClients(t *testing.T) {
 	o.evaluated("b", 1, 30, `{"accuracy":0.5,"auc":0.25}`)
 	o.outlast("a", "b")
 	r := o.recorded()
-	if len(r) != 1 || r[0].Judges != 2 || r[0].ClientAccuracy != 0.625 || r[0].ClientMetrics["auc"] != 0.25 || o.closed().Step != 1 {
+	if len(r) != 1 || r[0].Judges != 2 || *r[0].ClientAccuracy != 0.625 || r[0].ClientMetrics["auc"] != 0.25 || o.closed().Step != 1 {
 		t.Errorf("recorded %+v, and committed %+v", r, o.closed())
 	}
 }

@@ -317,9 +317,11 @@ func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took 
 		fmt.Printf("worst node     %v (consensus distance %.4f)\n", worstNode(last), last.Distance)
 	}
 	if last.Judged != nil {
-		result := measure.ClientAccuracy.Text(last.ClientAccuracy)
+		result := "no accuracy"
 		if of := last.ClientMetrics; r.spec.Data.Regression {
 			result = measure.List([]measure.Value{measure.RMSE.Of(of[measure.RMSE.Name]), measure.R2.Of(of[measure.R2.Name])})
+		} else if last.ClientAccuracy != nil {
+			result = measure.ClientAccuracy.Text(*last.ClientAccuracy)
 		}
 		fmt.Printf("of clients     %s (loss %.4f, %d clients on their own examples)\n", result, last.ClientLoss, last.Judges)
 	}

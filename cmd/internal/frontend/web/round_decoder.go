@@ -49,7 +49,7 @@ func (d *roundDecoder) field(x *watch.Round, key []byte) {
 	case "test_loss":
 		x.TestLoss = d.number()
 	case "client_accuracy":
-		allocated(&x.Judged).ClientAccuracy = d.number()
+		allocated(&x.Judged).ClientAccuracy = new(d.number())
 	case "client_loss":
 		allocated(&x.Judged).ClientLoss = d.number()
 	case "consensus_distance":

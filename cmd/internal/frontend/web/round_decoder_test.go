@@ -21,7 +21,7 @@ func fullRound(name string, x float64) watch.Round {
 		Measures:   []measure.Value{measure.Calibration.Of(0.25), {Measure: measure.Measure{Name: name, Title: name}, Value: x}},
 		FitMetrics: map[string]float64{name: x, "round": 5}, ClientMetrics: map[string]float64{"clients": 6},
 		FitSums: map[string][]float64{name: {x, 1}}, Unsummed: []string{name}, Privacy: &privacy.Report{},
-		Judged: &watch.Judged{Judges: 2, ClientAccuracy: 0.75, ClientLoss: 8}, Apart: &watch.Apart{Distance: 9, Worst: 0.125}}
+		Judged: &watch.Judged{Judges: 2, ClientAccuracy: new(0.75), ClientLoss: 8}, Apart: &watch.Apart{Distance: 9, Worst: 0.125}}
 }
 
 // The decoder finds the same metrics as encoding/json, and none in a line that was cut off.

@@ -24,8 +24,8 @@ func roundValues(x *watch.Round) []measure.Value {
 	}
 	add(measure.Accuracy, x.Accuracy, x.Accuracy != 0)
 	add(measure.TestLoss, x.TestLoss, x.TestLoss != 0)
-	if x.Judged != nil {
-		add(measure.ClientAccuracy, x.ClientAccuracy, x.ClientAccuracy > 0 && x.ClientAccuracy <= 1)
+	if x.Judged != nil && x.ClientAccuracy != nil { // Earlier releases wrote 0 if there was none.
+		add(measure.ClientAccuracy, *x.ClientAccuracy, *x.ClientAccuracy > 0 && *x.ClientAccuracy <= 1)
 	}
 	for _, v := range x.ClientValues() {
 		if v.Measure == measure.ClientAccuracy && v.Value > 1 { // The clients report a percentage, not a fraction.
