@@ -26,7 +26,7 @@ jobs:
       - name: Install the newest releases
         run: |
           pip install --no-cache-dir --upgrade torch numpy transformers accelerate datasets pytorch-lightning \
-            pyarrow cloudpickle distributed rich mypy pytest bitsandbytes torchao peft flwr
+            pyarrow cloudpickle distributed rich mypy pytest bitsandbytes torchao peft trl flwr
           pip list
       # Without these modules, test_quantization_libraries.py would skip itself.
       - run: python -c "import bitsandbytes, torchao, peft"

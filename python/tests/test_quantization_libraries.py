@@ -1,4 +1,4 @@
-"""Adapters on the quantized weights of bitsandbytes and torchao. The weekly workflow installs them, and peft."""
+"""Adapters on the quantized weights of bitsandbytes and torchao. The weekly workflow installs them."""
 
 import contextlib
 import copy
