@@ -109,6 +109,7 @@ def simulated(model: nn.Module, per_round: int, rounds: int, processes: Optional
     def train(model: nn.Module, config: dict) -> dict:
         if strategy != "FedAvg":  # The other strategies need a step.
             torch.optim.SGD(model.parameters(), config["lr"]).step()
+        next(model.parameters()).data.view(-1)[0] += 1e-3  # A client that changes nothing is refused.
         return {"examples": 16}
 
     meter = Meter()

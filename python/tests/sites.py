@@ -31,6 +31,12 @@ class Regression:
         return ((self.x @ parameters[0] + parameters[1] - self.y) ** 2).mean(), len(self.x), {"accuracy": np.float32(self.number / 4)}
 
 
+def nudge(model, config):
+    """The least training that a TorchClient may do."""
+    next(p for p in model.parameters() if p.requires_grad).data.add_(0.125)
+    return {"examples": 1}
+
+
 def batch_norm_client(number):
     """A TorchClient with batch normalization, dropout and shuffled batches."""
     import torch

@@ -14,7 +14,7 @@ import torch
 import released_study
 import tributary
 from cluster import HANG_SECONDS, PS, progress_in_log, until
-from sites import Regression
+from sites import Regression, nudge
 from test_bulk import hooks
 from test_run_server import Counter, Served, Stateless, in_thread
 from test_simulate import InFolder
@@ -210,25 +210,13 @@ class Resumed(InFolder):
                 return super().fit(parameters, config)
 
         model = torch.nn.Linear(1, 1)
-        for name, make_client in ("numpy", Seeding), ("torch", lambda _: tributary.TorchClient(model, lambda *_: {"examples": 1})):
+        for name, make_client in ("numpy", Seeding), ("torch", lambda _: tributary.TorchClient(model, nudge)):
             drawn = []
             for rounds in 2, 4:
                 seed(7)
                 study(make_client, rounds, name, evaluate=lambda *_: drawn.append(draw()), hooks=hooks(configure=lambda *_: drawn.append(draw())))
             seed(7)
             self.assertEqual(drawn, [draw() for _ in range(8)], name)
-
-    def test_unseeded_clients_repeat_no_draws(self):
-        class Drawing(Counter):
-            def fit(self, parameters, config):
-                drawn.append(draw())
-                return super().fit(parameters, config)
-
-        drawn = []
-        seed(7)
-        study(Drawing, evaluate=lambda *_: drawn.append(draw()))
-        seed(7)
-        self.assertEqual(drawn, [draw() for _ in range(12)])
 
     def test_studies_of_release_0_7(self):
         shutil.unpack_archive(released_study.ARCHIVE)

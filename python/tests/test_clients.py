@@ -20,7 +20,7 @@ import torch
 import tributary
 import tributary.worker
 from cluster import Cluster, until
-from sites import Regression, batch_norm_client
+from sites import Regression, batch_norm_client, nudge
 from test_creds import SecureCluster
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -265,7 +265,7 @@ class Clients(ClusterCase):
         text = re.sub(r'"rounds": \d+', '"rounds": 2', text).replace("processes=8", "processes=1")
         text = re.sub(r', creds="[^"]*"', "", text).replace("tributary.simulate(make_client,", "simulate(make_client,")
         names = {"tributary": tributary, "Net": lambda: torch.nn.Linear(2, 2), "job": {"federated": federated(1, 2, config={"local-epochs": 1})},
-                 "load_data": lambda number: mock.Mock(dataset=range(5)), "train_fn": lambda model, loader, epochs, lr: 0.5}
+                 "load_data": lambda number: mock.Mock(dataset=range(5)), "train_fn": lambda model, *_: nudge(model, {}) and 0.5}
         hooks, clients, nodes = text.split("\0")
         exec(clients, names)
         self.assertEqual([r["loss"] for r in self.simulate(names["make_client"], **names["job"]).rounds], [0.5, 0.5])

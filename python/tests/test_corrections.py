@@ -208,17 +208,15 @@ class WithoutCorrections(InFolder):
         with self.assertLogs("tributary"), self.assertRaisesRegex(tributary.Invalid, "SCAFFOLD needs hooks on optimizers"):
             simulate("SCAFFOLD")
 
-    def test_fedprox_warns_of_a_loop_that_ignores_it(self):
+    def test_fedprox_accepts_a_client_that_reads_its_coefficient(self):
         class Reading(Regression):
             def fit(self, parameters, config):
                 assert config["proximal_mu"] == 0.01
                 return super().fit(parameters, config)
 
         with logged() as said:
-            self.assertEqual(simulate("FedProx").digest, simulate("FedAvg").digest)
             simulate("FedProx", Reading)
-        self.assertEqual(len(said), 1)
-        self.assertIn('fit has not read config["proximal_mu"]', said[0])
+        self.assertEqual(said, [])
 
     def test_what_counts_as_a_read(self):
         reads = (dict, copy.deepcopy, lambda c: c.copy(), lambda c: {**c}, lambda c: c | {}, lambda c: c.items(),

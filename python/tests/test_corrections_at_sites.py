@@ -14,7 +14,7 @@ from drifting import clients
 from sites import Regression
 from test_clients import ClusterCase, federated
 from test_corrections import HAS_HOOKS, STRATEGIES
-from tributary._federated.client_calls import SecretSeed
+from tributary._federated.round_seeds import SecretSeed
 
 FORK = multiprocessing.get_context("fork")  # Sites are processes, because torch has one list of hooks for all threads.
 

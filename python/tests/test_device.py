@@ -29,7 +29,7 @@ import tributary
 from cluster import HANG_SECONDS, Cluster, long
 from gpus import GPUs
 from tributary._evaluation import board, caller
-from tributary._federated.client_calls import SecretSeed
+from tributary._federated.round_seeds import SecretSeed
 from unpacked import unpacked
 
 TOLERANCE = 1e-3  # Training moves the weights by about 0.1.

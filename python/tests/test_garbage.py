@@ -9,6 +9,7 @@ import torch
 
 import tributary
 from cluster import long
+from sites import nudge
 from test_simulate import InFolder
 
 
@@ -34,7 +35,7 @@ class Cycles(InFolder):
                 super().__init__(model, self.train)
 
             def train(self, model, config):
-                return {"examples": 1}
+                return nudge(model, config)
 
         gc.freeze()  # A script's own frozen objects stay frozen.
         frozen = gc.get_freeze_count()

@@ -119,11 +119,13 @@ class LostOptimizers(InFolder):
             return tributary.TorchClient(model, train)
 
         first = new_pair()
-        with warnings() as said:
-            result = tributary.simulate(make_node, decentralized={**RING, "nodes": 2, "rounds": 4})
-        return [text for text in said if "optimizer" in text], result.digest
+        try:
+            with warnings():
+                return [], tributary.simulate(make_node, decentralized={**RING, "nodes": 2, "rounds": 4}).digest
+        except tributary.Invalid as e:
+            return [str(e)], None
 
-    def test_warnings(self):
+    def test_refusals(self):
         def momentum(parameters):
             return torch.optim.SGD(parameters, 0.01, momentum=0.9)
 
@@ -152,7 +154,7 @@ class LostOptimizers(InFolder):
                 digests.append(result)
                 self.assertEqual(len(said), int(want is not None), said)
                 self.assertRegex("".join(said), want or "^$")
-        self.assertEqual((digests[0], digests[2]), (digests[1], digests[3]))
+        self.assertEqual(digests[2], digests[3])
         self.assertNotEqual(digests[0], digests[2])
 
 

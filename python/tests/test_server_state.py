@@ -116,24 +116,16 @@ class ServerState(InFolder):
             tributary.simulate(FedDynClient, **job)
 
 
-class UnseededClients(InFolder):
-    def test_a_resumed_run_warns_unless_they_seed_the_generator(self):
-        for name, seed, draw in [
-            ("random", random.seed, random.random),
-            ("numpy.random", np.random.seed, lambda: np.random.rand(30_000)),
-            ("torch", torch.manual_seed, lambda: torch.rand(3)),
-        ]:
-            for seeds in False, True:
-                def before(number, server_round):
-                    if seeds:
-                        seed(10 * server_round + number)
-                    draw()
-                    if server_round == last:
-                        interrupt()
+class DrawingClients(InFolder):
+    def test_a_resumed_run_repeats_their_draws(self):
+        def before(number, server_round):
+            drawn.setdefault((number, server_round), set()).add((random.random(), np.random.rand(), torch.rand(1).item()))
+            if server_round == last:
+                interrupt()
 
-                with warnings() as said:
-                    for last in 2, None:
-                        self.assertEqual(said, [])
-                        with contextlib.suppress(KeyboardInterrupt):
-                            tributary.simulate(lambda n: FedDynClient(n, before), federated=SMALL, dir=f"{name}-{seeds}", resume=True)
-                self.assertEqual([f"draw from the global generator of {name}," in text for text in said], [] if seeds else [True])
+        drawn = {}
+        for last in 2, None:
+            with contextlib.suppress(KeyboardInterrupt), warnings():
+                tributary.simulate(lambda n: FedDynClient(n, before), federated=SMALL, dir="run", resume=True)
+        self.assertEqual({len(draws) for draws in drawn.values()}, {1})
+        self.assertEqual(len(set().union(*drawn.values())), len(drawn))

@@ -17,6 +17,7 @@ import torch
 
 import tributary
 from cluster import HANG_SECONDS, Cluster, long
+from sites import nudge
 from test_bulk import hooks
 from test_clients import in_thread
 from test_simulate import InFolder
@@ -338,8 +339,9 @@ class OtherDifferences(Case):
 
     def test_repeated_warnings_come_once(self):
         self.assert_once(said(plain(lambda *_: {"ragged": [[1], [1, 2]]})), "^the metric 'ragged' is left out")
-        fractions = plain(fit=lambda self, parameters, config: ([x + 0.25 for x in parameters], 1, {}))
-        self.assert_once(said(fractions, initial_parameters=[np.zeros(2, int)] * 5), "^array 0 from fit has fractions.* 5 arrays$")
+        fractions = hooks(aggregate=lambda round, arrays, results: [x + 0.25 for x in arrays])
+        idle = plain(fit=lambda self, parameters, config: (parameters, 1, {}))
+        self.assert_once(said(idle, hooks=fractions, initial_parameters=[np.zeros(2, int)] * 5), "^array 0 from aggregate has fractions.* 5 arrays$")
 
     def test_an_evaluation_that_nothing_calls(self):
         for make_client in reading("lr"), torch_clients(stateless, lambda *_: {"examples": 1, "loss": 1}):
@@ -349,7 +351,7 @@ class OtherDifferences(Case):
 
     def test_a_client_without_examples_is_left_out_on_request(self):
         def idle_torch(number):
-            return tributary.TorchClient(torch.nn.Linear(1, 1), lambda *_: {"examples": int(number != 2)})
+            return tributary.TorchClient(torch.nn.Linear(1, 1), lambda *args: {**nudge(*args), "examples": int(number != 2)})
 
         for make_client in Idle, idle_torch:
             with self.assertRaisesRegex(tributary.Invalid, "^client 2 in round 1: fit returned 0 as its number"):

@@ -17,7 +17,7 @@ import torch
 
 import tributary
 from cluster import PS
-from sites import Regression, batch_norm_client
+from sites import Regression, batch_norm_client, nudge
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -71,7 +71,7 @@ class Simulate(InFolder):
 
         class Recording(Regression):
             def fit(self, parameters, config):
-                calls.append((self.number, config, threading.get_ident(), len(alive)))
+                calls.append((self.number, dict(config), threading.get_ident(), len(alive)))
                 return super().fit(parameters, config)
 
         def make_client(number):
@@ -160,8 +160,8 @@ class Simulate(InFolder):
         return result, [call.args[0].getMessage() for call in handle.call_args_list]
 
     def test_fractions_for_an_integer_array(self):
-        _, (warning,) = self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 0.25], n, m)))
-        self.assertRegex(warning, "array 2 from fit has fractions, which are rounded")
+        with self.assertRaisesRegex(tributary.Invalid, "client 2 in round 2: array 2 from fit has fractions, which are rounded"):
+            self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 0.25], n, m)))
         self.assertEqual(self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 1.0], n, m)))[1], [])
 
     def test_tables_of_other_shapes_are_not_summed(self):
@@ -188,14 +188,14 @@ class Simulate(InFolder):
 
             def train(model, config):
                 change(model.body.requires_grad_(False))
-                return {"examples": 1}
+                return nudge(model, config)
             return tributary.TorchClient(model, train)
 
         def fill(body):
             body.bias.data.fill_(7)
 
-        _, (warning,) = self.warnings(lambda _: client(True, fill))
-        self.assertRegex(warning, r"\(body.bias\).* freeze layers inside train")
+        with self.assertRaisesRegex(tributary.Invalid, r"\(body.bias\).* freeze layers inside train"):
+            self.warnings(lambda _: client(True, fill))
         result, warnings = self.warnings(lambda _: client(False, fill))
         self.assertEqual(warnings, [])
         np.testing.assert_allclose(result.arrays[1], 7, atol=1e-6)

@@ -20,7 +20,7 @@ import torch
 import tributary
 import tributary.worker
 from cluster import Cluster, long, until
-from sites import Regression, batch_norm_client
+from sites import Regression, batch_norm_client, nudge
 from test_simulate import ROOT, SMALL, InFolder
 from tributary._federated import client_calls
 
@@ -52,7 +52,7 @@ def seed(value):
 
 
 def idle_client(number):
-    return tributary.TorchClient(torch.nn.Linear(2, 1), lambda model, config: {"examples": 1})
+    return tributary.TorchClient(torch.nn.Linear(2, 1), nudge)
 
 
 def interrupt(*_):
@@ -100,7 +100,7 @@ class RandomNumbers(InFolder):
         initial = idle_client(0).get_parameters()
         want = draws()
         seed(5)
-        self.assertEqual(bits(tributary.simulate(idle_client, federated=SMALL).arrays), bits(initial))
+        self.assertEqual(bits(tributary.simulate(idle_client, federated=SMALL).arrays[1:]), bits(initial[1:]))
         self.assertEqual(draws(), want)
         seed(5)
         with self.assertRaises(KeyboardInterrupt):
@@ -132,7 +132,7 @@ class SharedModel(InFolder):
         """Returns the final weight, to which each round adds 1.5."""
         def make_client(number):
             def train(model, config):
-                model.weight.data += number
+                model.weight.data += 2 * number - 1.5
                 return {"examples": 10}
             return tributary.TorchClient(model_of(number), train)
 
@@ -160,7 +160,7 @@ class SharedModel(InFolder):
     def test_personal_models_keep_their_weights(self):
         models = [self.new_model() for _ in range(4)]
         self.simulate(models.__getitem__)
-        self.assertEqual([model.weight.item() for model in models], [4.5, 5.5, 6.5, 7.5])
+        self.assertEqual([model.weight.item() for model in models], [3, 5, 7, 9])
         self.refuses(models.__getitem__)
 
     def test_a_numpy_client_with_a_global_model(self):

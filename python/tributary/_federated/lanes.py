@@ -8,6 +8,7 @@ import numpy as np
 from ..errors import Invalid
 from .client_arrays import Arrays
 from .client_calls import Calls, is_idle
+from .round_seeds import SecretSeed
 from .shared_models import is_torch_client
 
 
@@ -51,18 +52,18 @@ class Lane(Calls):
         """Returns a lane whose results stay in this process."""
         return cls(arrays, given, np.empty_like(given), shift, None if shift is None else np.empty_like(given))
 
-    def invoke(self, client: Any, call: dict) -> Any:
+    def invoke(self, client: Any, call: dict, secret: Optional[SecretSeed] = None) -> Any:
         """Calls the client's method, with the correction of its steps that the call asks for."""
         asked = call.get("correction")
         if asked is None:
-            return super().invoke(client, call)
+            return super().invoke(client, call, secret)
         check_correctable(client, asked["strategy"])
         from .corrections import Correction, Vectors
 
         vectors = Vectors(self.given, self.shift, self.mean if "mean" in asked else None)
         correction = Correction(client, self.arrays, vectors, asked)
         with correction.applied():
-            result = super().invoke(client, call)
+            result = super().invoke(client, call, secret)
         if not is_idle(result):  # A client without examples takes no step, and its update is left out.
             self.observed["steps"] = correction.finish()
         return result

@@ -7,7 +7,7 @@ import contextlib
 import pickle
 import random
 import sys
-from typing import Any, Collection, Iterator, Mapping, Sequence
+from typing import Any, Collection, ContextManager, Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -98,15 +98,20 @@ def restored() -> Iterator[None]:
         yield
 
 
-@contextlib.contextmanager
-def of_client(job_seed: int, number: int) -> Iterator[None]:
+def of_client(job_seed: int, number: int) -> ContextManager[None]:
     """Gives the block the same random numbers whenever it runs for this client.
 
     They end with the block. Code that is not seeded afterwards, such as a hook, would draw the same in every round.
     """
+    return seeded(seed_of("client", job_seed, number))
+
+
+@contextlib.contextmanager
+def seeded(value: int) -> Iterator[None]:
+    """Seeds the global generators for the block, and restores them after it."""
     active = _active_generators()  # The first client has initialized the devices that make_client uses.
     with _restoring(active):
-        _seed(seed_of("client", job_seed, number), active)
+        _seed(value, active)
         yield
 
 

@@ -4,7 +4,6 @@ import contextlib
 import sys
 from typing import Iterator, Optional
 
-from .._checks.federated.unseeded import TWISTERS, continues
 from . import random_states
 from .state_files import CallState
 
@@ -14,17 +13,11 @@ class _File(CallState):
 
 
 class ScriptGenerators:
-    """Keeps the script's sequences of random numbers while clients seed the same generators, and saves them with a run.
+    """Keeps the script's sequences of random numbers while clients seed the same generators, and saves them."""
 
-    Clients that are not `seeded` may continue such a sequence. They then share it with the hooks, because two copies of
-    it would give both the same numbers.
-    """
-
-    def __init__(self, seeded: bool) -> None:
-        self._seeded = seeded
+    def __init__(self) -> None:
         self._states = random_states.states()  # as the script's code has left them
         self._torch_seed = _torch_seed()
-        self._apart: dict[str, bool] = {}  # whether the clients seed a generator, once they have changed it
         self._drawn: set[str] = set()  # the generators that the hooks have changed
         self._is_loaded = False
         self._is_saved = True
@@ -35,7 +28,6 @@ class ScriptGenerators:
             return
         self._is_loaded = True
         if saved := _File(call["generators"], "the resumed run").load():
-            self._apart = saved["apart"]
             self._drawn = set(saved["states"])
             random_states.set_states(saved["states"])
             self._states = random_states.states()
@@ -44,7 +36,7 @@ class ScriptGenerators:
     @contextlib.contextmanager
     def drawing(self) -> Iterator[None]:
         """Gives the block the script's generators, and the clients theirs afterwards."""
-        of_clients = {name: state for name, state in random_states.states().items() if self._is_apart(name, state)}
+        of_clients = random_states.states()
         if self._torch_seed is not None:
             random_states.seed_devices(of_clients.keys() - self._states.keys(), self._torch_seed)
         random_states.set_states({name: self._states[name] for name in of_clients if name in self._states})
@@ -66,25 +58,8 @@ class ScriptGenerators:
         self._is_saved = True
         file = _File({"write": call["generators"]["write"]}, f"round {call['round']}")
         states = {name: state for name, state in self._states.items() if name in self._drawn}
-        file.load().update(states=states, apart=self._apart)
+        file.load().update(states=states)
         return file.store()
-
-    def _is_apart(self, name: str, state: bytes) -> bool:
-        if self._seeded:
-            return True
-        if name not in self._apart and state != self._states.get(name):
-            self._apart[name] = self._was_seeded(name)
-        return self._apart.get(name, False)
-
-    def _was_seeded(self, name: str) -> bool:
-        if name not in TWISTERS:
-            return _torch_seed() != self._torch_seed
-        now = random_states.states()
-        after = TWISTERS[name]()
-        random_states.set_states({name: self._states[name]})
-        before = TWISTERS[name]()
-        random_states.set_states({name: now[name]})
-        return bool(before and after) and not continues(before, after)
 
 
 def _torch_seed() -> Optional[int]:

@@ -44,6 +44,8 @@ type call struct {
 	Tensors []layout.Tensor `json:"tensors,omitempty"` // check
 	// Generators has the files of the script's random generators, in the calls of the server's code.
 	Generators *statePaths `json:"generators,omitempty"`
+	// WasUnchanged, in a fit, says that the result of the client's previous round was [callResult.Unchanged].
+	WasUnchanged bool `json:"was_unchanged,omitempty"`
 	// NodeState is set for the method "fit" of a node on a cluster.
 	NodeState *statePlace `json:"node_state,omitempty"`
 	// Correction is set for the methods "fit" and "check" if the job's strategy changes the local steps.
@@ -72,7 +74,7 @@ type callResult struct {
 	Stored     bool                 `json:"stored"`      // fit, and a round's last call: the parent wrote the state
 	StateBytes int                  `json:"state_bytes"` // fit with a NodeState: the length of the stored state
 	Steps      int                  `json:"steps"`       // fit with a correction: the number of optimizer steps
-	IgnoredMu  bool                 `json:"ignored_mu"`  // fit: the client has not read the config's proximal_mu, which is not 0
+	Unchanged  bool                 `json:"unchanged"`   // fit: the client should have changed its parameters, and has not
 	Choice     round.Choice         `json:"choice"`      // configure
 	Replaced   bool                 `json:"replaced"`    // aggregate: the hook wrote new parameters to shared memory
 	Stop       bool                 `json:"stop"`        // after_round
@@ -112,6 +114,7 @@ type parent struct {
 	trained     bool         // true once a call of fit has succeeded
 	lines       <-chan string
 	warned      sync.Map        // the subjects about which [parent.warnOnce] has warned
+	unchanged   sync.Map        // by client: the round since which all its results were [callResult.Unchanged]
 	serverState *serverState    // nil unless a simulation is running
 	script      json.RawMessage // nil unless the parent is a site of a script; see [greeting]
 	endsRound   string          // the method of the last call in each round of a simulation
@@ -207,6 +210,9 @@ func unusable(err error) error {
 // callClient calls the method fit or evaluate of a client, and tells the parent where that client's state is.
 func (p *parent) callClient(ctx context.Context, via caller, method string, c worker.SiteCall, params []float32) (_ callResult, err error) {
 	x := call{Method: method, Client: c.Client, Round: c.Round, Config: c.ExactConfig}
+	if since, ok := p.unchanged.Load(c.Client); ok && method == "fit" {
+		x.WasUnchanged = since.(uint64) < c.Round // A round may be repeated.
+	}
 	if p.spec.IsPrivate() {
 		x.State = &statePaths{Private: true}
 	} else if p.states != nil {
@@ -265,9 +271,10 @@ func (p *parent) fitThrough(ctx context.Context, via caller, c worker.SiteCall, 
 	if result.Loss == nil && p.spec.IsFederated() {
 		p.WarnOfMissingLoss(p.spec, c.Client, `return it from fit, or from train, as the metric "loss"`)
 	}
-	if result.IgnoredMu {
-		p.warnOnce("proximal_mu", `fit has not read config["proximal_mu"], and FedProx without its term is FedAvg: `+
-			`add proximal_mu / 2 × the squared distance from the received parameters to your loss`)
+	if result.Unchanged {
+		p.unchanged.LoadOrStore(c.Client, c.Round)
+	} else {
+		p.unchanged.Delete(c.Client)
 	}
 	return p.trimmed(result), nil
 }

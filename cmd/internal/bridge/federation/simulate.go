@@ -33,8 +33,10 @@ type simulationOptions struct {
 	Resume  bool   `json:"resume"`
 	Central bool   `json:"central"` // whether the parent evaluates the model after a round
 	// HooksClass is the name of the class of the user's hooks, which labels the run.
-	HooksClass string     `json:"hooks_class"`
-	Experiment experiment `json:"experiment"`
+	HooksClass string           `json:"hooks_class"`
+	Experiment experiment       `json:"experiment"`
+	KeepBest   string           `json:"keep_best"` // the metric by which a [bestKeeper] chooses, if any
+	PEFT       *job.PEFTAdapter `json:"peft_adapter"`
 	// Lanes is the number of calls of clients that the parent takes at a time.
 	Lanes      int  `json:"lanes"`
 	Repeatable bool `json:"repeatable"` // see [federated.Custom.Repeatable]
@@ -91,6 +93,8 @@ type runReply struct {
 	Final  bool   `json:"final,omitempty"`  // The run had finished before.
 	Digest string `json:"digest,omitempty"` // of the final parameters, which are in the parent's memory
 	Dir    string `json:"dir,omitempty"`    // the run's folder
+	// BestRound is the round whose model keep_best has saved.
+	BestRound uint64 `json:"best_round,omitempty"`
 }
 
 // simulate runs a job whose clients or nodes run in the parent.
@@ -120,6 +124,9 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 	s := &study{dir: q.Simulation.Dir, spec: p.spec, resumes: resumes, experiment: q.Simulation.Experiment, warn: p.Conn.Warn}
 	s.experiment.hooks = rundir.Hooks{Class: q.Simulation.HooksClass, Methods: q.Hooks}
 	s.experiment.Initial = checkpoint.Digest(custom.Initial)
+	if s.best, err = newBestKeeper(q.Simulation.KeepBest, &custom, s); err != nil {
+		return r, attach.ErrUsage.Wrap(err)
+	}
 	if err := s.checkStart(); err != nil {
 		return r, err
 	}
@@ -132,8 +139,16 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
 	s.dir = r.Dir
+	if err := s.best.open(s); err != nil {
+		return r, err
+	}
 	if err := s.open(); err != nil {
 		return r, err
+	}
+	if !s.hasBegun() || !rundir.Exists(s.path(rundir.AdapterFile)) { // Earlier releases did not record the adapter.
+		if err := rundir.SaveStudyAdapter(s.dir, q.Simulation.PEFT); err != nil {
+			return r, err
+		}
 	}
 	if err := host.enter(s); err != nil {
 		return r, err
@@ -147,6 +162,9 @@ func (p *parent) runCustom(ctx context.Context, q *simulateRequest, host clientH
 		r.Digest, err = p.reportFinished(ctx, custom.Record, r.Dir, host)
 	} else {
 		r.Digest, err = p.runSimulation(ctx, custom, s, host)
+	}
+	if r.BestRound = s.best.round(); s.best != nil && r.BestRound == 0 && err == nil {
+		p.Conn.Warn(fmt.Sprintf("keep_best has saved no model, because no round after training has the metric %q", s.best.name))
 	}
 	return r, host.leave(err)
 }
@@ -163,6 +181,7 @@ func (p *parent) runSimulation(ctx context.Context, custom federated.Custom, s *
 	if p.endsRound = "round"; custom.Hooks.AfterRound != nil {
 		p.endsRound = "after_round"
 	}
+	s.best.follow(&custom.Hooks)
 	if custom.Lanes, err = host.openLanes(states, len(custom.Initial)); err != nil {
 		return "", err
 	}
@@ -177,7 +196,7 @@ func (p *parent) runSimulation(ctx context.Context, custom federated.Custom, s *
 	options := federated.Options{Cores: runtime.GOMAXPROCS(0), Dir: s.dir, Resume: s.resumes, Before: report, Amended: s.amend, Warn: p.Conn.Warn}
 	l, params, err := federated.RunCustom(ctx, custom, options, func(x *watch.Round) error {
 		advanced = true
-		return report(x)
+		return cmp.Or(report(x), s.best.note(x))
 	})
 	if err != nil && !(advanced && errors.Is(err, context.Canceled)) {
 		return "", err

@@ -18,6 +18,7 @@ type study struct {
 	resumes    bool      // The folder had a run before.
 	experiment experiment
 	warn       func(string)
+	best       *bestKeeper
 }
 
 func (s *study) path(name string) string { return filepath.Join(s.dir, name) }

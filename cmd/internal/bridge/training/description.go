@@ -38,6 +38,7 @@ type Description struct {
 	Frozen int `json:"frozen"` // the number of tensors in the parent's model that the job does not train
 	// FrozenDigests has the digest of each frozen tensor by name. It is nil if the parent does not know them.
 	FrozenDigests map[string]string `json:"frozen_digests"`
+	PEFT          *job.PEFTAdapter  `json:"peft_adapter"`  // becomes [job.Record.PEFT]
 	ScriptFolder  string            `json:"script_folder"` // becomes [job.Record.Folder]
 	LaunchRanks   int               `json:"launch_ranks"`  // becomes [job.Record.LaunchRanks]
 }

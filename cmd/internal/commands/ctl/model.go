@@ -37,13 +37,15 @@ type ModelCmd struct {
 	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
 	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
 	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
-	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
+	Adapters bool    `help:"Save the job's adapters alone, unmerged. A PEFT adapter becomes a folder for PeftModel.from_pretrained (default: JOB-adapter), unless -o ends with .safetensors. With model.adapters, their model need not be on this machine."`
+	Best     bool    `help:"Of a study with keep_best, save the best model instead of the latest." env:"-"`
 	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
 	rundir.OutputFlags
 	stepFlag
 	follow.ClusterFlags `set:"timeout=30s"`
 
-	uneven bool // the ranks of the exported checkpoint are at different steps
+	peft   *job.PEFTAdapter // set if the command saves such an adapter
+	uneven bool             // the ranks of the exported checkpoint are at different steps
 }
 
 // Run fetches the job's model from the servers, evaluates it and writes it to a file.
@@ -51,18 +53,35 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if namesStudy(&c.ClusterFlags, c.Job) {
 		return c.takeStudy(c.Job)
 	}
+	if c.Best {
+		return errors.New("only the folder of a study of simulate or run_server has a best model: leave out --best")
+	}
 	at, err := locateCheckpoint(&c.ClusterFlags, &c.Job)
 	if err != nil {
 		return err
 	}
-	if c.Out == "" && c.Since != nil { // A file of changed rows must not overwrite the full export.
-		c.Out = fmt.Sprintf("%s-since-%d.safetensors", c.Job, *c.Since)
-	}
-	c.Out = cmp.Or(c.Out, c.Job+".safetensors")
-	if err := rundir.ResolveOutput(&c.Out); err != nil {
+	if err := c.resolveOutput(); err != nil {
 		return err
 	}
 	return c.read(ctx, at, &c.ClusterFlags, c.Job, c)
+}
+
+// resolveOutput checks the flag -o, if it is given. Its default depends on the job; see [ModelCmd.defaultOutput].
+func (c *ModelCmd) resolveOutput() error {
+	if c.Out == "" {
+		return nil
+	}
+	return rundir.ResolveOutput(&c.Out)
+}
+
+func (c *ModelCmd) defaultOutput(job string) string {
+	switch {
+	case c.peft != nil:
+		return job + "-adapter"
+	case c.Since != nil: // A file of changed rows must not overwrite the full export.
+		return fmt.Sprintf("%s-since-%d.safetensors", job, *c.Since)
+	}
+	return job + ".safetensors"
 }
 
 // take fetches the model of the job rec and saves it. It also evaluates the model, unless the flags or the kind of job
@@ -150,10 +169,19 @@ func newProgressPrinter() func(string) {
 	}
 }
 
-// check returns an error if the flags do not fit the job, or if an output would replace a file of the user's.
+// check chooses the outputs. It returns an error if the flags do not fit the job, or if an output would replace a file
+// of the user's.
 func (c *ModelCmd) check(rec *job.Record) error {
+	if c.Adapters {
+		c.peft = rec.PEFT
+	}
+	c.Out = cmp.Or(c.Out, c.defaultOutput(rec.Name))
 	switch {
-	case c.Adapters && rec.Spec.Model.Adapters == (job.Adapters{}):
+	case c.peft != nil && c.peft.Problem != "":
+		return fmt.Errorf("job %q cannot be saved as one adapter, because %s: leave out --adapters, and load the file over the model with load_state_dict(…, strict=False)", rec.Name, c.peft.Problem)
+	case c.peft != nil && (c.State || c.Since != nil):
+		return errors.New("the adapter of PEFT holds only its weights: leave out --adapters")
+	case c.Adapters && c.peft == nil && rec.Spec.Model.Adapters == (job.Adapters{}):
 		return fmt.Errorf("job %q has no adapters: leave out --adapters", rec.Name)
 	case c.Since != nil && !rec.Spec.HasTables():
 		return fmt.Errorf("--since selects rows of embedding tables, and job %q has none: leave it out", rec.Name)
@@ -174,6 +202,9 @@ func (c *ModelCmd) check(rec *job.Record) error {
 
 // outputs returns the files that the command writes for the job s.
 func (c *ModelCmd) outputs(s *job.Spec) []rundir.Output {
+	if c.peft != nil {
+		return rundir.PEFTOutputs(c.Out)
+	}
 	all := []rundir.Output{{Path: c.Out, Kind: rundir.KindModel}}
 	if c.evaluates(s) && c.Out != "-" {
 		all = append(all, rundir.ReportOutputs(c.reportPrefix(), s)...)
@@ -250,7 +281,7 @@ func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task 
 	if err := export.Check(files, c.State); err != nil {
 		return nil, err
 	}
-	if task == nil && results.Plain(files.Record) {
+	if task == nil && !c.Adapters && results.Plain(files.Record) {
 		cli.SaveMemory()
 		return results.ExportCheckpoint(ctx, files, c.Out, export.Options{Since: c.Since, State: c.State})
 	}
@@ -266,7 +297,7 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 	patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
 	defer patience.End()
 	sayAbsent(patience, link, a, files.Record)
-	if task == nil && results.Streams(files.Record) {
+	if task == nil && !c.Adapters && results.Streams(files.Record) {
 		cli.SaveMemory()
 		return results.Export(patience, link, files.Plan, files.Record, c.Out, readProgress(patience))
 	}
@@ -279,12 +310,27 @@ func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.A
 
 // save writes a model whose parameters are in memory.
 func (c *ModelCmd) save(o *results.Model, rec *job.Record) error {
+	if c.peft != nil {
+		return c.savePEFT(o, rec)
+	}
 	if c.Adapters {
 		meta := rundir.BaseMetadata()
 		worker.DescribeAdapters(rec, meta)
 		return rundir.SaveTensors(c.Out, o.Pipeline.Layout, o.Params, meta)
 	}
 	return rundir.SaveModelWithPrivacy(c.Out, o.Pipeline.Layout, o.Params, rec, o.Privacy)
+}
+
+func (c *ModelCmd) savePEFT(o *results.Model, rec *job.Record) error {
+	meta, err := rundir.ModelMetadata(rec, o.Privacy)
+	if err != nil {
+		return err
+	}
+	others, err := rundir.SavePEFT(c.Out, o.Pipeline.Layout, o.Params, c.peft, meta)
+	if len(others) > 0 {
+		cli.Waiting(fmt.Sprintf("the job also has %d tensors outside of the PEFT model, such as %s, which only its whole model file holds", len(others), others[0]))
+	}
+	return err
 }
 
 // sayAbsent tells the user which servers of the job's shards are down (hold no lease), because reads wait for them.
@@ -329,6 +375,9 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	}
 	if c.Adapters {
 		fmt.Fprintf(w, "adapters of job %q at step %d saved in %s\n", rec.Name, o.Step, out)
+		if c.peft != nil {
+			fmt.Fprintf(w, "digest %s\n", o.Digest())
+		}
 		return nil
 	}
 	fmt.Fprintf(w, "model of job %q at step %d saved in %s\n", rec.Name, o.Step, out)
@@ -351,6 +400,9 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 		fmt.Fprintf(w, "the file lacks the model's %d frozen tensors, which stay in the script: load it over them with load_state_dict(…, strict=False)\n", n)
 	} else if rec.Spec.OwnWorkers() && rec.Submission.IsDerived() { // Earlier releases did not count the frozen tensors.
 		fmt.Fprintln(w, "the file has the trained tensors and buffers; if the model has frozen tensors, they are not in it")
+	}
+	if rec.PEFT != nil && rec.PEFT.Problem == "" {
+		fmt.Fprintln(w, "the tensors have the model's own names, which PEFT may skip silently: for its format, add --adapters")
 	}
 	if len(o.Measures) > 0 {
 		fmt.Fprintln(w, results.MeasuresLine(o.Measures, ""))

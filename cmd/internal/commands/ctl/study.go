@@ -62,15 +62,22 @@ func (c *ModelCmd) takeStudy(dir string) error {
 		return fmt.Errorf("the optimizer's state of a study stays in its folder: leave out --state, or resume a copy of %s with more rounds", dir)
 	}
 	rec := job.NewRecord(spec, nil)
-	c.Out = cmp.Or(c.Out, spec.Name+".safetensors")
-	if err := cmp.Or(rundir.ResolveOutput(&c.Out), c.check(rec)); err != nil {
+	if rec.PEFT, err = rundir.ReadStudyAdapter(dir); err != nil {
+		return err
+	}
+	if err := cmp.Or(c.resolveOutput(), c.check(rec)); err != nil {
 		return err
 	}
 	pipe, err := plan.CompileAlone(rec)
 	if err != nil {
 		return err
 	}
-	saved, err := rundir.ReadStudyModel(dir, pipe.Layout, spec.IsPrivate())
+	var saved rundir.StudyModel
+	if c.Best {
+		saved, err = rundir.ReadBestModel(dir, pipe.Layout)
+	} else {
+		saved, err = rundir.ReadStudyModel(dir, pipe.Layout, spec.IsPrivate())
+	}
 	if err != nil {
 		return err
 	}
@@ -78,7 +85,7 @@ func (c *ModelCmd) takeStudy(dir string) error {
 	if err := c.save(model, rec); err != nil {
 		return err
 	}
-	if s, err := readStudy(dir); err == nil && s.State == watch.Running && s.Step > saved.Round {
+	if s, err := readStudy(dir); err == nil && !c.Best && s.State == watch.Running && s.Step > saved.Round {
 		cli.Waiting(fmt.Sprintf("the study has completed round %d, and its latest save is from round %d; Ctrl-C in its script saves the rest", s.Step, saved.Round))
 	}
 	return c.report(model, rec, nil)

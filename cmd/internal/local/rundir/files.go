@@ -23,12 +23,14 @@ const (
 	PortFile    = "port"              // PortFile holds the port of the run's broker, so that `tributary web` can query the live job.
 	BrokersFile = "brokers"           // BrokersFile holds the value of --nats for the cluster of `tributary run`.
 
-	RoundsFile     = watch.RoundsFile  // RoundsFile has one JSON object per federated round.
-	EventsFile     = watch.EventsFile  // EventsFile has one JSON object per event of the job.
-	StudyFile      = "study.json"      // StudyFile holds what a study of a Python script records beyond its job.
-	ExperimentFile = "experiment.json" // ExperimentFile holds digests of the code and the initial parameters of a study.
-	SitesFile      = "sites.json"      // SitesFile lists the real sites of a study.
-	StateFile      = "run.state"       // StateFile holds the state from which a simulation resumes.
+	RoundsFile     = watch.RoundsFile   // RoundsFile has one JSON object per federated round.
+	EventsFile     = watch.EventsFile   // EventsFile has one JSON object per event of the job.
+	StudyFile      = "study.json"       // StudyFile holds what a study of a Python script records beyond its job.
+	ExperimentFile = "experiment.json"  // ExperimentFile holds digests of the code and the initial parameters of a study.
+	AdapterFile    = "adapter.json"     // AdapterFile holds the [job.PEFTAdapter] of a study.
+	BestModelFile  = "best.safetensors" // BestModelFile holds the model that keep_best has chosen.
+	SitesFile      = "sites.json"       // SitesFile lists the real sites of a study.
+	StateFile      = "run.state"        // StateFile holds the state from which a simulation resumes.
 
 	ResidualFile  = "residual.svg"  // ResidualFile plots how far the players of a game are from equilibrium.
 	GraphFiles    = "graph"         // GraphFiles is the base name of the .csv and .png files of a causal graph.

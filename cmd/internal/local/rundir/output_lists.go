@@ -46,7 +46,7 @@ func runOutputs(dir string, s *job.Spec) []Output {
 	all := append(ReportOutputs(dir+string(filepath.Separator), s), Output{in(ModelFile), KindModel}, Output{in(SummaryFile), kindSummary})
 	own := []string{MetricsFile, RoundsFile, EventsFile, federated.DecisionsFile, StateFile, federated.StatesFile}
 	if s.CallsClients() {
-		own = append(own, HooksFile, ExperimentFile, StudyFile, SitesFile, SiteStatusFile)
+		own = append(own, HooksFile, ExperimentFile, StudyFile, SitesFile, SiteStatusFile, AdapterFile, BestModelFile)
 	} else {
 		all = append(all, Output{in(CurvesFile), KindPlot}, Output{in(PortFile), kindPort}, Output{in(LogFile), kindLog},
 			Output{in(CurvatureFile), KindChart}, Output{in(ResidualFile), KindChart}, Output{in(GoodputFile), KindChart})

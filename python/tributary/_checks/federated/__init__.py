@@ -1,6 +1,7 @@
 """Observes what the user's code does with its variables. No check calls that code, or changes a result.
 
-Each of these mistakes gets one warning, which has the remedy:
+A check that has observed a fault raises `Invalid`: `frozen`, `replaced_seeds`, `unchanged`, and for nodes
+`lost_optimizers`. The others guess, so each of these mistakes gets one warning, which has the remedy:
 
 * `fit` changes an optimizer, a scheduler, an array or a module that `make_client` has built, or keeps a second copy of
   the trained model as in MOON. The next call of a simulation lacks that change, unlike at a site (`lost_state`).

@@ -9,10 +9,9 @@ import weakref
 from typing import Any, Callable, Iterator
 
 from ..._base.guard import guarded, guarded_block
-from ..._base.once import WarnOnce
+from ...errors import Invalid
 
 ROUNDS = 5  # A process watches the first rounds that it sees.
-WARNING = "the optimizer %s %s: %s"
 ADVICE = "keep each node's optimizer.state_dict() in tributary.client_state(), and load it in fit"
 
 Hook = Callable[[Any], None]
@@ -38,18 +37,17 @@ class OptimizerWatch:
         self._empty_rounds: set[int] = set()  # those after the first in which a new optimizer took a single step
         self._left: weakref.WeakKeyDictionary[Any, tuple[int, Versions]] = weakref.WeakKeyDictionary()  # with the node
         self._filled: dict[int, list[weakref.ref]] = {}  # by client: the optimizers that its last call left with state
-        self._once = WarnOnce()
 
     def __reduce__(self) -> tuple:
         return OptimizerWatch, ()  # Another process has other optimizers.
 
     @guarded_block
     def watching(self, node: int, number: int) -> Iterator[None]:
-        """Surrounds the call of a node's `fit` in the round with the given number, and warns once."""
+        """Surrounds the call of a node's `fit` in a round, and raises `Invalid` if the node's state is wrong."""
         torch = sys.modules.get("torch")
         if len(self._rounds) < ROUNDS:
             self._rounds.add(number)
-        if torch is None or WARNING in self._once or number not in self._rounds:
+        if torch is None or number not in self._rounds:
             yield
             return
         with self._uses(torch, node) as uses:
@@ -96,7 +94,7 @@ class OptimizerWatch:
             if id(optimizer) in uses:  # Another thread may have begun its step before the block.
                 uses[id(optimizer)].depth -= 1
 
-        with _around_steps(torch, before, after):
+        with around_steps(torch, before, after):
             yield uses
 
     def _inherits(self, optimizer: Any, node: int) -> bool:
@@ -110,16 +108,17 @@ class OptimizerWatch:
         tensors = _state_tensors(use.optimizer)
         self._left[use.optimizer] = node, [(weakref.ref(t), t._version) for t in tensors]
         if use.inherited:
-            self._warn(use, "serves several nodes, so they share its state, such as momentum")
+            raise _refusal(use, "serves several nodes, so they share its state, such as momentum")
         elif tensors and use.began_empty and use.steps == 1 and number > 1:
             self._empty_rounds.add(number)
             if len(self._empty_rounds) > 1:  # An optimizer may join the training in a later round.
-                self._warn(
+                raise _refusal(
                     use, "starts empty and takes one step in each round, so its state, such as momentum, is lost"
                 )
 
-    def _warn(self, use: _Use, problem: str) -> None:
-        self._once(WARNING, type(use.optimizer).__name__, problem, ADVICE)
+
+def _refusal(use: _Use, problem: str) -> Invalid:
+    return Invalid(f"the optimizer {type(use.optimizer).__name__} {problem}: {ADVICE}")
 
 
 def _state_tensors(optimizer: Any) -> list[Any]:
@@ -133,7 +132,7 @@ def _state_tensors(optimizer: Any) -> list[Any]:
 
 
 @contextlib.contextmanager
-def _around_steps(torch: Any, before: Hook, after: Hook) -> Iterator[None]:
+def around_steps(torch: Any, before: Hook, after: Hook) -> Iterator[None]:
     """Calls the two functions with each optimizer that takes a step within the block."""
     module = sys.modules["torch.optim.optimizer"]
     with contextlib.ExitStack() as stack:

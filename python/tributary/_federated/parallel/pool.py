@@ -32,7 +32,7 @@ class Pool:
         self._clients = population.clients
         self._executor = executor
         self._argument = "processes" if executor is None else "executor"
-        self._clients.seed_all()
+        self._clients.in_any_order = True
         self._clients.examiner.argument = self._argument
         self._snapshots = [Snapshot(self._clients.for_other_process(), self._argument)]  # The runner takes it.
         if not isinstance(executor, concurrent.futures.ThreadPoolExecutor):  # Threads see what a hook changes.
