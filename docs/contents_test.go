@@ -47,6 +47,7 @@ var contents = []chapter{
 	{"Federated and decentralised learning", []listedPage{
 		{"federated.md", "Federated learning", 1000, "How do I try FedAvg, FedAdam and FedYogi, and choose a strategy?"},
 		{"simulations.md", "Simulations", 1900, "How do I simulate many clients with my own PyTorch code?"},
+		{"fine-tuning.md", "Federated fine-tuning", 1100, "How do I federate LoRA with `Trainer`, TRL or Lightning, and load the adapter? Can a site use several GPUs?"},
 		{"sites.md", "Real sites", 2000, "How do hospitals or other sites train together on their own CSV files or with their own code?"},
 		{"privacy.md", "Privacy", 1200, "What does the server see? How do I use differential privacy and secure aggregation?"},
 		{"decentralised.md", "Decentralised training", 1000, "How do nodes train with D-SGD, by averaging with their neighbours?"},

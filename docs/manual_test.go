@@ -74,16 +74,17 @@ func TestOneStatementPerLine(t *testing.T) {
 	}
 }
 
-// The README, the tutorial and federated.md show the code of the files that their commands run.
+// The README, the tutorial and the federated guides show the code of the files that their commands run.
 func TestQuotedScripts(t *testing.T) {
 	quickStart := codeBlocks(read(t, "../README.md"), "python")[0]
 	if !strings.HasSuffix(read(t, "../examples/pytorch/quickstart.py"), quickStart) {
 		t.Error("the README's script differs from examples/pytorch/quickstart.py")
 	}
-	clinics := read(t, "../examples/federated/clinics.py")
-	for _, block := range codeBlocks(read(t, "federated.md"), "python") {
-		if !strings.Contains(clinics, block) {
-			t.Errorf("examples/federated/clinics.py lacks this code of federated.md:\n%s", block)
+	for page, script := range map[string]string{"federated.md": "clinics.py", "fine-tuning.md": "lora.py"} {
+		for _, block := range codeBlocks(read(t, page), "python") {
+			if !strings.Contains(read(t, "../examples/federated/"+script), block) {
+				t.Errorf("examples/federated/%s lacks this code of %s:\n%s", script, page, block)
+			}
 		}
 	}
 	_, quoting, _ := strings.Cut(read(t, "sites.md"), "[own_server.py]")

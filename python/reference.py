@@ -48,6 +48,8 @@ OTHERS = [
 ]
 OTHERS += [
     ("hf._trainer", "adopt", "tributary.hf.adopt"),
+    ("hf._client", "client", "tributary.hf.client"),
+    ("lightning", "client", "tributary.lightning.client"),
     ("lightning", "adopt", "tributary.lightning.adopt"),
     ("_losses.losses", "Loss", "Loss"),
 ]

@@ -12,6 +12,7 @@ CONTRACT = Contract(
         "Trainer": (
             # The adapter replaces these methods.
             "_inner_training_loop",
+            "_load_from_checkpoint",
             "_save",
             "_save_checkpoint",
             "_save_optimizer_and_scheduler",

@@ -1,5 +1,6 @@
 """Lightning's Trainer on a job: `tributary.lightning.adopt(trainer)` before `fit` is the only change to a script.
 
+`client` turns a plain Trainer into a federated client.
 It works with `lightning.pytorch` and with `pytorch_lightning`, and imports neither.
 """
 
@@ -7,9 +8,10 @@ from typing import Any, Optional, TypeVar
 
 from .._base.arguments import job_name
 from ..errors import Invalid
+from ._client import Client
 from ._fit import Fit
 
-__all__ = ["adopt"]
+__all__ = ["adopt", "client"]
 
 T = TypeVar("T")
 
@@ -54,3 +56,37 @@ def adopt(
     if divide_evaluation:
         fit.divide_evaluation()
     return trainer
+
+
+def client(
+    trainer: Any,
+    module: Any,
+    loader: Any,
+    val_loader: Any = None,
+    *,
+    steps: Optional[int] = None,
+    keep_optimizer: bool = False,
+) -> Client:
+    """Turns a plain Lightning `Trainer` with its module and data into a federated client.
+
+    The result is a `TorchClient` for `simulate`, `submit` and `run_client`. Each round continues the order of the data
+    and the schedulers of `configure_optimizers`. There, `max_epochs`, `max_steps` and `estimated_stepping_batches` of
+    `self.trainer` are those of the whole study. The client reports the size of its data set as its examples, and the
+    mean loss of its batches. Under FedProx it adds the proximal term.
+
+    The rate is that of your optimizer, so the job's `federated.local.lr` is refused. Each round runs on a copy of the
+    trainer, which shares your own callbacks and the loggers, and neither validates nor saves checkpoints. Under
+    torchrun with `strategy="ddp"`, all processes are one site: they divide the batches of `loader`, and each evaluates
+    all of `val_loader`. FSDP and DeepSpeed are refused.
+
+    Args:
+        trainer: A `Trainer` that has not been used.
+        module: The `LightningModule`.
+        loader: The `DataLoader` for training. Its sampler is seeded from the job's `seed`, the client and the epoch.
+        val_loader: A `DataLoader` for the client's evaluation. It reports what `validation_step` logs, without the
+            prefix `val_`, and needs a `val_loss`.
+        steps: The optimizer steps of each round. The default is the trainer's `max_steps` or `max_epochs`.
+        keep_optimizer: Whether the optimizers' state lasts from round to round, in `client_state()`. By default each
+            round starts with new optimizers.
+    """
+    return Client(trainer, module, loader, val_loader, steps, keep_optimizer)
