@@ -150,3 +150,18 @@ func TestEmptyBrokerMakesNoMajority(t *testing.T) {
 		})
 	}
 }
+
+// Two launchers get one place at the same moment, and both follow the term of a fast clock. Whichever has come first, the
+// relays must pass on the one that replaces the other, so that the other ends at once.
+func TestOneOfTwoLaunchersWithOneTermEnds(t *testing.T) {
+	for _, hosts := range [][2]string{{"a", "b"}, {"b", "a"}} {
+		r, known := newRelay(1), holdersOf(List{"old"})
+		for started, host := range hosts {
+			r.report(&link{}, State{Phase: Starting, Process: Process{Host: host, Started: int64(started), Store: 1, Term: 7}})
+		}
+		passedOn, other := r.claims[0][0].state, r.claims[0][1].state
+		if known[0] = passedOn.holder(); !known.replaced(0, other) {
+			t.Errorf("the relays pass on %s, which does not replace %s", passedOn.Host, other.Host)
+		}
+	}
+}

@@ -185,14 +185,17 @@ func (s State) isSuperseded(latest int64) bool {
 	return s.hasPlan() && s.Plan.Store < latest && s.Phase != Closing
 }
 
-// compare orders the states of one place. The greatest is the latest state of the launcher with the latest store and
-// term, or else of the one that came first.
+// compare orders the states of one place. The greatest is the latest state of the latest [holder], or else of the launcher
+// that came first. Two launchers that get a place at the same moment may have one term, so the orders must not differ.
 func (s State) compare(other State) int {
 	if !s.isPresent() || !other.isPresent() {
 		return cmp.Compare(s.Phase, other.Phase)
 	}
-	return cmp.Or(cmp.Compare(s.Store, other.Store), cmp.Compare(s.Term, other.Term), cmp.Compare(other.Started, s.Started),
-		cmp.Compare(s.Changes, other.Changes))
+	byHolder := 0
+	if s.hasStarted() || other.hasStarted() {
+		byHolder = s.holder().compare(other.holder())
+	}
+	return cmp.Or(byHolder, cmp.Compare(other.Started, s.Started), cmp.Compare(s.Changes, other.Changes))
 }
 
 // backupSteps returns the sum of the steps of the machine's local backups.

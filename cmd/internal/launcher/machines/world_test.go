@@ -349,7 +349,7 @@ func (w *world) checkAdmission(l *launcher) {
 				witnesses++
 			}
 		}
-		if witnesses < w.majority() || old.own.Term >= l.own.Term {
+		if witnesses < w.majority() || old.own.Term > l.own.Term { // See TestOneOfTwoLaunchersWithOneTermEnds.
 			w.fail("%s has displaced %s, which only %d brokers miss, or which has a later term", l.host, old.host, witnesses)
 		}
 	}
