@@ -40,7 +40,7 @@ var (
 	decentralizedSizes = []size{
 		{rows: 500, length: 500, batch: 16, rate: 100},
 		{rows: 3000, length: 800, batch: 32, rate: 100},
-		{rows: 8000, length: 1000, batch: 64, rate: 200},
+		{rows: 8000, length: 1400, batch: 64, rate: 200},
 	}
 )
 

@@ -38,20 +38,20 @@ func TestDefaultsFollowTheTable(t *testing.T) {
 		10_000: {
 			"":                                     "1500 128 0.02 150",
 			"strategy=FedYogi":                     "60 32 0.3 true 6",
-			"decentralized.rule=dsgd":              "1000 64 200 true 100",
-			"decentralized.rule=dsgd data.label=x": "1000 64 50 true 100",
+			"decentralized.rule=dsgd":              "1400 64 200 true 140",
+			"decentralized.rule=dsgd data.label=x": "1400 64 50 true 140",
 
 			// The user's settings win, also if they repeat a value of the small job.
 			"steps=600 optimizer.hyper.lr=0.01":                        "600 128 0.01 50",
 			"batch=32 eval.every=0":                                    "1500 32 0.02 0",
 			"steps=1000000":                                            "1000000 128 0.02 150",
 			"strategy=FedAdam federated.local.lr=0.05":                 "60 32 0.05 true 6",
-			"decentralized.rule=dsgd decentralized.local.polyak=false": "1000 64 10 false 100",
+			"decentralized.rule=dsgd decentralized.local.polyak=false": "1400 64 10 false 140",
 
 			// Other methods keep their rates.
 			"strategy=SCAFFOLD":                             "60 10 0.05 false 6",
 			"strategy=FedAdam federated.local.momentum=0.9": "60 10 0.05 false 6",
-			"decentralized.rule=atc":                        "1000 16 0.1 false 100",
+			"decentralized.rule=atc":                        "1400 16 0.1 false 140",
 			"objective=active_passive":                      "600 32 0.01 50",
 		},
 		130_000: {"": "3000 128 0.02 300", "strategy=FedAdam": "30 32 0.3 true 3"},
