@@ -20,11 +20,22 @@ var (
 	// codeWord matches the words that name a column of codes. Few words may precede "id", because of "paid" and "bid".
 	codeWord = regexp.MustCompile(`^((user|item|product|customer|store|class|label|category)?ids?|identifiers?|zips?|postal|skus?|` +
 		`.*(codes?|class|classes|labels?|category|categories))$`)
+	// numberingWord matches a word that may follow a [codeWord], as in class_index.
+	numberingWord = regexp.MustCompile(`(?i)^(number|num|no|nr|index|idx)$`)
 )
 
 // namesCodes reports whether a column's name says that its numbers are codes.
 func namesCodes(name string) bool {
 	return slices.ContainsFunc(wordsOfName(name), func(word string) bool { return codeWord.MatchString(strings.ToLower(word)) })
+}
+
+// endsInClassWord is stricter than [namesCodes]: product_id and "class no" are codes, and class_size may be an amount.
+func endsInClassWord(name string) bool {
+	words := wordsOfName(name)
+	if n := len(words); n > 1 && numberingWord.MatchString(words[n-1]) {
+		words = words[:n-1]
+	}
+	return len(words) > 0 && codeWord.MatchString(strings.ToLower(words[len(words)-1]))
 }
 
 func wordsOfName(name string) []string {
@@ -66,11 +77,11 @@ func (v *survey) hasWholeAmounts(read *verdict) bool {
 }
 
 // checkClasses returns an error if the many numbers of a label may as well be amounts. They are classes if they are
-// numbered from 0 or 1 almost without gaps, or if the column's name or a leading zero marks them as codes. read is the
-// verdict on the label as amounts.
+// numbered from 0 or 1 almost without gaps and without a unit, or if the column's name or a leading zero marks them as
+// codes. read is the verdict on the label as amounts.
 func (s *Source) checkClasses(v *survey, read *verdict) error {
 	c, title := &v.columns[v.label], v.title(v.label)
-	if v.rules.UndecidedAreClasses || v.rules.AmountsAreClasses || read.kind != number || namesCodes(c.name) {
+	if v.rules.UndecidedAreClasses || v.rules.AmountsAreClasses || read.kind != number || endsInClassWord(c.name) {
 		return nil
 	}
 	values, span := map[float64]bool{}, emptyRange()
@@ -83,7 +94,7 @@ func (s *Source) checkClasses(v *survey, read *verdict) error {
 			span.spread(x)
 		}
 	}
-	numbered := (span.lo == 0 || span.lo == 1) && !span.fractions && 10*float64(len(values)) >= 9*(span.hi-span.lo+1)
+	numbered := (span.lo == 0 || span.lo == 1) && !span.fractions && c.unit == "" && 10*float64(len(values)) >= 9*(span.hi-span.lo+1)
 	if len(values) <= fewLevels || numbered {
 		return nil
 	}

@@ -54,6 +54,7 @@ func TestWholeAmounts(t *testing.T) {
 		"marks":                {label: prices("%d", 77, 24, 1), refused: true},
 		"few with a unit":      {label: prices("$%d", 30, 500, 10), refused: true},
 		"from 0 with gaps":     {label: prices("%d", 30, 0, 2), refused: true},
+		"percentages from 0":   {label: prices("%d%%", 90, 0, 1), refused: true},
 		"20 values":            {label: prices("%d", 20, 800, 5)},
 		"numbered from 1":      {label: prices("%d", 26, 1, 1)},
 		"a few are absent":     {label: func(i int) string { return fmt.Sprint(i%38 + i%38/15) }},
@@ -83,6 +84,17 @@ func TestNamesOfCodes(t *testing.T) {
 			if err != nil || (sum.Regression == nil) != want {
 				t.Errorf("%q: got %s, %v", name, sum.Line(), err)
 			}
+		}
+	}
+}
+
+func TestOnlyTheEndOfANameSettlesALabel(t *testing.T) {
+	for name, isCode := range map[string]bool{"product_id": true, "ClassIndex": true, "code postal": true, "class_size": false, "label count": false, "number": false} {
+		_, err := described(t, labelled(name, prices("%d", 50, 10, 1)), Source{})
+		if !isCode {
+			wantRefusal(t, err, "may be amounts or classes")
+		} else if err != nil {
+			t.Errorf("%q: %v", name, err)
 		}
 	}
 }

@@ -9,10 +9,10 @@ import (
 
 var (
 	// wholeNumber matches a code, also as a program writes it that holds the column as floats.
-	wholeNumber = regexp.MustCompile(`^(-?)0*(\d+)(?:[.,]00?)?$`)
+	wholeNumber = regexp.MustCompile(`^(?:\+|(-))?0*(\d+)(?:[.,]00?)?$`)
 	// lastCodeWord matches the last word in the name of a feature that holds codes. Few words may precede "id", because of
 	// "paid" and "lipid".
-	lastCodeWord = regexp.MustCompile(`^((user|item|product|customer|store|class|label|category|patient|order|client|account)?id|zip|.*code)$`)
+	lastCodeWord = regexp.MustCompile(`^((user|item|product|customer|store|class|label|category|patient|order|client|account)?id|.*zip|.*code)$`)
 )
 
 // codeValue returns a whole number without leading zeros, and reports whether the word is one. It keeps all digits.
@@ -50,12 +50,12 @@ func endsInCodeWord(name string) bool {
 }
 
 // settleCodes decides whether the numbers of feature i are codes. It then sets read.codes, or returns an error if they are
-// too many for words.
+// too many for words, or if only the name speaks for codes.
 func (s *Source) settleCodes(v *survey, i int, read *verdict) error {
 	c, title := &v.columns[i], v.title(i)
 	named := endsInCodeWord(c.name)
 	if v.rules.CodesAreAmounts || s.SchemaFile != "" || c.amounts || read.kind != number || read.numerals.Date != "" ||
-		c.odd > 0 || c.fractions || !named && c.padded == "" {
+		c.unit != "" || !named && (c.padded == "" || c.fractions) {
 		return nil
 	}
 	amounts := columnSetting("numbers", s.Numbers, title)
@@ -64,8 +64,12 @@ func (s *Source) settleCodes(v *survey, i int, read *verdict) error {
 			title, maxLevels, columnSetting("ignore", s.Ignore, title), amounts)}
 	}
 	var codes []string
-	for _, word := range slices.DeleteFunc(names(c.levels), isNothing) {
+	for _, word := range slices.DeleteFunc(slices.Sorted(slices.Values(names(c.levels))), isNothing) {
 		value, ok := codeValue(word)
+		if !ok && named { // It may be a diagnosis such as 250.10, which is not 250.1, or the inner diameter of a pipe.
+			return byTodaysRules{fmt.Errorf("%s is named like a code, and has numbers such as %.40q: %s reads it as words, and %s as amounts",
+				title, word, columnSetting("words", s.Words, title), amounts)}
+		}
 		if !ok {
 			return nil
 		}

@@ -157,6 +157,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		if used {
 			column.Written = read.written()
 			errs = append(errs, s.doubts(v, i, read, sum)...)
+			if a, b := alike(names(c.levels)); a != b && read.kind == word && unsettled[i] == nil {
+				sum.Notes = append(sum.Notes, alikeNote(v.title(i), a, b))
+			}
 		} else {
 			kind, read.made = "left out", nil
 		}
@@ -311,9 +314,6 @@ func (s *Source) doubts(v *survey, i int, read *verdict, sum *Summary) (errs []e
 		sum.Notes = append(sum.Notes, fmt.Sprintf("%d words of %s have accents or spaces of another kind than usual (Unicode NFC): they keep them, so that a file with the usual ones is another", apart, v.title(i)))
 	}
 	words := names(c.levels)
-	if a, b := alike(words); a != b {
-		sum.Notes = append(sum.Notes, alikeNote(v.title(i), a, b))
-	}
 	if i == v.label || c.slips(c.words) {
 		return errs
 	}

@@ -54,7 +54,11 @@ func (g columnGroup) wordWarnings(what string, wordsOf func(siteColumn) []string
 		lines = append(lines, fmt.Sprintf("%s has %s in %s, and %s in %s, so these sites share no %s: %s", g[0].title(),
 			firstWords(wordsOf(*a)), a.site.Path, firstWords(wordsOf(*b)), b.site.Path, what, advice))
 	}
-	if a, b := alike(all); a != b {
+	a, b := alike(all)
+	if a == b { // With data.words, nothing has merged 01034 and the 1034 that a spreadsheet makes of it.
+		a, b = firstPair(all, codeKey)
+	}
+	if a != b {
 		lines = append(lines, fmt.Sprintf("%s has %.40q in %s, and %.40q in %s, which look alike and are different %s: %s", g[0].title(), a, g.having(a, wordsOf), b, g.having(b, wordsOf), what, advice))
 	}
 	return lines

@@ -23,6 +23,7 @@ func TestCombiningWarnsOfOtherSpellings(t *testing.T) {
 		{"0,a\n1,b", "no,a\nyes,b", `column "x" has numbers ("0", "1") in north.json, and words ("no", "yes") in south.json, which gives 4 different words`},
 		{"a,no\nb,yes", "a,No\nb,yes", ""},
 		{"icu,0\nb,1", "icu.,0\nb,1", `column "x" has "icu" in north.json, and "icu." in south.json`},
+		{"01034,0\n10115,1", "1034,0\n10115,1", `column "x" has "01034" in north.json, and "1034" in south.json`},
 		{"male,0\nfemale,1", "man,0\nwoman,1", `column "x" has "female", "male" in north.json, and "man", "woman" in south.json, so these sites share no words`},
 		{"a,ill\nb,well", "a,krank\nb,gesund", `so these sites share no classes`},
 		{"male,0\nfemale,1", "MALE,0\nFEMALE,1", ""},

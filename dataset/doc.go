@@ -31,12 +31,13 @@
 //
 // The encoding of accents, no-break spaces and surrounding spaces do not distinguish words. The lower-case, capitalised
 // and upper-case spellings are one word if it has three or more letters, or is "no". A column with other words that differ
-// only in capitals, width, spaces or a last point is refused. With data.words all its spellings then stay apart, and with
-// data.alike they are merged.
+// only in capitals, width, spaces, a last point or ß for ss is refused. With data.words all its spellings then stay apart,
+// and with data.alike they are merged.
 //
 // A feature of whole numbers holds codes if one has a leading zero and three or more digits, or if the last word of its
 // name is zip, code or id. Up to 64 codes are words, which match by value. With more, such a name is refused, and other
-// columns are amounts. data.numbers turns this rule off.
+// columns are amounts. Such a name over other numbers, as in 250.10, is refused unless they have a unit. data.numbers
+// turns these rules off.
 //
 // A cell is missing if it is empty, ?, NA, N/A, #N/A, NaN or null. Among numbers, None, - and the errors of spreadsheets
 // are missing too. In a column of data.words, only an empty cell is.
@@ -56,8 +57,8 @@
 //   - The job needs classes: it has a setting that a regression refuses, searches for the best accuracy, names a
 //     classifier or a schema with classes, or is private without a schema.
 //
-// Any other label of more than 20 different numbers is refused, unless its name or a leading zero marks codes, the job
-// needs classes, or the numbers start at 0 or 1 and leave at most a tenth of their range unused.
+// Any other label of more than 20 different numbers is refused, unless a leading zero or the end of its name marks codes,
+// the job needs classes, or the numbers have no unit, start at 0 or 1 and leave at most a tenth of their range unused.
 //
 // # Formats
 //
@@ -93,7 +94,7 @@
 // # New rows
 //
 // Prediction and federated sites read a file by a schema. Names of columns may differ in capitals. A word that the schema
-// has exactly wins over its other spellings. A look-alike such as m for M is refused.
+// has exactly wins over its other spellings. In a feature, a look-alike such as m for M is refused.
 //
 // A cell such as 1.400 or 03/04/2024 is read by the first of these that applies: the file's decimal mark, if it is named;
 // a cell of its column that proves the notation; such a cell in another column of the schema; the training's notation.

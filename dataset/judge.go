@@ -161,7 +161,7 @@ func (j *notationJudge) settleNumber(c *judgedColumn, cell string) (string, erro
 	}
 	switch {
 	case known && isPercent && unit == "" && x != 0 && math.Abs(x) <= 1:
-		return cell, fmt.Errorf("%.40q may be %v%% or %.12g%%, because the training data have percentages: write it with a %% sign", cell, x, 100*x)
+		return cell, fmt.Errorf("%v may be %[1]v%% or %.12g%%, because the training data have percentages: write it with a %% sign", x, 100*x)
 	case !known || ok && x == asTrained:
 		return cell, nil
 	}

@@ -80,7 +80,7 @@ func TestNotationOfNewRows(t *testing.T) {
 		{schema: english, text: "kg\twidth\n1.400\t1\n", want: []float64{1.4}},
 		{schema: pointsBetweenSemicolons, text: "kg;width\n1.400;1\n", want: []float64{1.4}},
 		{schema: percent, text: "kg,width\n0.9%,1\n44,1\n0,1\n", want: []float64{0.9, 44, 0}},
-		{schema: percent, text: "kg,width\n0.9,1\n", refusal: `"0.9" may be 0.9% or 90%`},
+		{schema: percent, text: "kg,width\n0.9,1\n", refusal: "0.9 may be 0.9% or 90%"},
 		{schema: percent, text: `{"kg": -1, "width": 1}`, refusal: "write it with a % sign"},
 		{schema: days, text: "kg,width\n01/02/1970,1\n", want: []float64{31 * day}},
 		{schema: days, text: "kg,width\n01/02/1970,1\n01/25/1970,1\n", want: []float64{day, 24 * day}, stream: "an earlier row"},

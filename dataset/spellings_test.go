@@ -45,6 +45,9 @@ func TestSpellings(t *testing.T) {
 		{cells: "AA|Aa|aa"},
 		{cells: "M|m|F"},
 		{cells: "well|well.|ill"},
+		{cells: "groß|GROSS|klein"},
+		{cells: "groß|GROSS|klein", want: "groß|klein", source: Source{Alike: []string{"x"}}},
+		{cells: "groß|Groß|klein", want: "groß|klein"},
 		{cells: "well|ｗｅｌｌ|ill"},
 		{cells: ".|..|A+|A-", want: ".|..|A+|A-"},
 		{cells: "well|well.|ｗｅｌｌ|ill", want: "ill|well", source: Source{Alike: []string{"x"}}},
@@ -56,8 +59,11 @@ func TestSpellings(t *testing.T) {
 		for _, label := range []string{"y", "x"} {
 			c.source.Label = label
 			if c.want == "" {
-				_, err := described(t, text, c.source)
+				sum, err := described(t, text, c.source)
 				wantRefusal(t, err, "data.words=x keeps them apart, and data.alike=x makes them one word")
+				if notes := fmt.Sprint(sum.Notes); strings.Contains(notes, "different words") {
+					t.Errorf("%s: a note answers what the refusal asks: %s", c.cells, notes)
+				}
 				continue
 			}
 			schema := schemaOf(t, text, c.source)
@@ -143,7 +149,12 @@ func TestCodes(t *testing.T) {
 		{name: "paid", cells: few, features: numbers},
 		{name: "uric acid", cells: many, features: numbers},
 		{name: "code_lines", cells: many, features: numbers},
-		{name: "pipe ID", cells: numbered("%d.5", 1, 100), features: numbers},
+		{name: "billzip", cells: few, features: 12},
+		{name: "dial code", cells: []string{"+49", "49", "+1"}, features: 2},
+		{name: "zip", cells: numbered("%d.5", 1, 100), features: refused},
+		{name: "pipe ID", cells: numbered("%d.5 mm", 1, 100), features: numbers},
+		{name: "pipe ID", cells: numbered("%d.5", 1, 9), source: Source{Numbers: []string{"pipe*"}}, features: numbers},
+		{name: "icd_code", cells: []string{"250.1", "250.10", "401"}, source: Source{Words: []string{"icd_code"}}, features: 3},
 		{name: "dose", cells: []string{"0.5", "000", "0.25"}, features: numbers},
 	} {
 		sum, err := described(t, columnOf(c.name, c.cells...), c.source)
@@ -153,6 +164,8 @@ func TestCodes(t *testing.T) {
 			t.Errorf("%s with %q: got %s, %v, want %d features", c.name, c.cells[:2], sum.Line(), err, c.features)
 		}
 	}
+	_, err := described(t, columnOf("icd_code", "401", "250.10", "250.1"), Source{})
+	wantRefusal(t, err, `such as "250.1": data.words=icd_code reads it as words, and data.numbers=icd_code as amounts`)
 	padded, bare := columnOf("zip", numbered("%05d", 1001, 12)...), columnOf("zip", few...)
 	if mustDescribe(t, "padded", padded, Source{}).Digest != mustDescribe(t, "bare", bare, Source{}).Digest {
 		t.Error("a copy without the leading zeros has another digest")

@@ -33,7 +33,7 @@ func (e encodingChoice) decoder() (transform.Transformer, error) {
 	if e.name != "" {
 		found, err := htmlindex.Get(e.name)
 		if err != nil {
-			return nil, fmt.Errorf("the encoding %.40q is unknown: want one such as utf-8, or %s", e.name, usualEncodings)
+			return nil, fmt.Errorf("the encoding %.40q is unknown: want its label in the WHATWG Encoding Standard, such as %s", e.name, usualEncodings)
 		}
 		if found != unicode.UTF8 { // Its decoder would replace bad bytes.
 			named = found.NewDecoder()

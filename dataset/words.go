@@ -84,15 +84,18 @@ func (l *level) name() string {
 
 // alikeKey returns the form that words share if they differ in nothing but case, width, a last point or spaces.
 func alikeKey(word string) string {
-	key := caseless(norm.NFKC.String(fold(word)))
+	key := strings.ReplaceAll(caseless(norm.NFKC.String(fold(word))), "ß", "ss") // The upper case of groß is GROSS.
 	return cmp.Or(strings.TrimRight(strings.Join(strings.Fields(key), " "), "."), word)
 }
 
 // alike finds two words with the same [alikeKey].
-func alike(words []string) (a, b string) {
+func alike(words []string) (a, b string) { return firstPair(words, alikeKey) }
+
+// firstPair finds two words with the same key.
+func firstPair(words []string, keyOf func(word string) string) (a, b string) {
 	seen := map[string]string{}
 	for _, w := range slices.Sorted(slices.Values(words)) {
-		key := alikeKey(w)
+		key := keyOf(w)
 		if before, ok := seen[key]; ok {
 			return before, w
 		}
