@@ -93,6 +93,9 @@ func TestOwnListsStayWhole(t *testing.T) {
 	if err != nil || !divides(stored.Set) {
 		t.Errorf("a job of an earlier release got another split: %v", err)
 	}
+	if got := strings.Join(stored.Warnings(), "\n"); !strings.Contains(got, "keeps its split by rows") {
+		t.Errorf("that job warns %q", got)
+	}
 	plain := fileOfRows(t, "plain.txt", "", 20, func(i int, a, _ float64) string { return fmt.Sprintf("%d 1:%v", i%2, a) })
 	if _, err := NewTask(objectiveJob(t, "neural_ndcg", "data.name=libsvm", "data.path="+plain)); !strings.Contains(fmt.Sprint(err), "line 1 has no qid") {
 		t.Errorf("without qid: got %v", err)
