@@ -15,7 +15,7 @@ func MakeDir(dir string) error {
 }
 
 // Close makes the folder dir private if every user may read it, as in the runs of release 0.10.0. A folder that is
-// shared only with a group stays as it is. Call it only for a folder whose name this program has chosen.
+// shared only with a group stays as it is. Call it only for a folder that has none of the user's own files.
 func Close(dir string) {
 	if info, err := os.Stat(dir); err == nil && info.IsDir() && info.Mode()&0o004 != 0 {
 		_ = os.Chmod(dir, info.Mode()&^0o077) // Some shared volumes refuse this.

@@ -148,6 +148,9 @@ func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := rec.CheckPrivateSchema(); err != nil && c.Resume == "" { // The submission would refuse it only after the folder is made.
+		return nil, err
+	}
 	if c.Resume == "" && c.Combined != nil {
 		rec = plan.WithNodeIntervals(rec, c.Combined.Given)
 		spec.Checkpoint.Every, spec.Eval.Every = rec.Spec.Checkpoint.Every, rec.Spec.Eval.Every // The run's folder stores spec.

@@ -142,7 +142,7 @@ func (e *FolderError) Error() string {
 func (e *FolderError) Unwrap() error { return e.Err }
 
 // Lock takes the exclusive lock on the run folder dir, and fails if another process holds it. The lock is held until
-// unlock is called or the process exits.
+// unlock is called or the process exits. Lock also makes a folder private that holds nothing but a run.
 func Lock(dir string) (unlock func() error, err error) {
 	l := flock.New(filepath.Join(dir, LockFile))
 	// Retry briefly, because the web page takes the lock for an instant to check whether the run is active.
@@ -154,6 +154,7 @@ func Lock(dir string) (unlock func() error, err error) {
 	case !mine:
 		return nil, fmt.Errorf("another process is using %s", dir)
 	}
+	closeRun(dir)
 	return l.Unlock, nil
 }
 
