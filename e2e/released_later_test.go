@@ -52,6 +52,9 @@ func TestReleasedByLaterVersion(t *testing.T) {
 	}
 	change("job/spec.go", `func Default\(\) \*Spec \{\n\treturn &Spec\{\n`, field+`: "new",`+"\n")
 	change("job/absent.go", `return &Spec\{\n`, field+`: "as before",`+"\n")
+	change("job/former.go", `var formerDefaults = \[\]formerDefault\{\n`, `{"of_a_later_version", currentDefaults, func(s *Spec, old *Record) {
+		swap(&s.`+field+`, "new", old.Spec.`+field+`, "as before")
+	}},`+"\n")
 
 	dir, replace := t.TempDir(), map[string]string{}
 	for path, text := range files {
