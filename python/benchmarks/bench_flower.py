@@ -61,7 +61,7 @@ def isolate() -> None:
 
 
 def cpu_seconds() -> float:
-    """Waits for the orphans of a run, and returns the CPU time of all processes that have ended."""
+    """Waits for the orphans of a run, and returns the CPU time of the ended processes whose parents waited too."""
     deadline = time.monotonic() + EXIT_SECONDS
     with contextlib.suppress(ChildProcessError):
         while time.monotonic() < deadline:
@@ -121,7 +121,7 @@ def main() -> None:
         (ours, our_cpu), (theirs, their_cpu) = (map(statistics.median, zip(*side)) for side in zip(*turns))
         print(
             f"{case.title}: {ours:.3f} s, and {theirs:.3f} s in Flower, which is {theirs / ours:.1f} times as long; "
-            f"the commands use {our_cpu:.1f} and {their_cpu:.1f} s of CPU; the load was {load:.1f} before",
+            f"the commands use {our_cpu:.1f} and at least {their_cpu:.1f} s of CPU; the load was {load:.1f}",
             flush=True,
         )
 

@@ -66,7 +66,9 @@ func (c *SimulateCmd) Run() error {
 	if c.Nodes < 1 || c.Processes < 1 {
 		return fmt.Errorf("--nodes is %d and --processes is %d: want 1 or more of each", c.Nodes, c.Processes)
 	}
-	return c.become("simulate", c)
+	// Flower copies each array several times. By default glibc returns that memory after each message, and faulting it
+	// in again takes half of a round with a large model. So each process keeps up to 1 GiB of what it has freed.
+	return c.become("simulate", c, "MALLOC_MMAP_THRESHOLD_=33554432", "MALLOC_TRIM_THRESHOLD_=1073741824")
 }
 
 // ServerCmd runs a ServerApp for real sites.
