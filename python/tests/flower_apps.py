@@ -205,6 +205,18 @@ def arrivals(grid, config, name):
     return seen
 
 
+def ask_for_marks(grid, config, name):
+    messages = to_all(grid, "query.marks")
+    replies = {x.metadata.reply_to_message_id: x for x in grid.send_and_receive(messages)}
+    return describe_replies(replies[x.metadata.message_id] for x in messages)
+
+
+def expiry(grid, config, name):
+    """Sends to a node that is not connected, first with a short time to live."""
+    replies = [grid.send_and_receive([Message(RecordDict(), 1001, "query", ttl=ttl)]) for ttl in (0.5, None)]
+    return [x.error.code for x, in replies]
+
+
 def in_thread(grid, config, name):
     errors = []
 
@@ -224,7 +236,8 @@ LOOPS = {
     "loop": own_loop,
     "arrivals": arrivals,
     "thread": in_thread,
-    "marks": lambda grid, *_: describe_replies(grid.send_and_receive(to_all(grid, "query.marks"))),
+    "marks": ask_for_marks,
+    "expiry": expiry,
 }
 
 

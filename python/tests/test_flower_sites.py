@@ -100,12 +100,14 @@ class AtSites(Case):
                 self.ended(site)
             return self.result(study)[0]
 
-        config = dict(parts="Halving", noise=True, rounds=2)  # Its replay fails unless the server samples as before.
-        one, other = run("one", ["Halving 2"]), run("other", [])
+        config = dict(parts="Halving loop", noise=True, rounds=2)
+        one, other = run("one", ["Halving 2", "loop 1"]), run("other", [])
         self.assertNotEqual(one[0], other[0], "the sites' noise")
         self.assertNotEqual(one[2][0][1], other[2][0][1], "the server's random numbers")
         drawn = [json.loads(line) for line in (self.results("one") / "drawn").read_text().splitlines()]
         self.assertEqual(drawn[:2], drawn[2:4])
+        self.assertEqual(self.result("one")[1], self.result("other")[1], "replies that the app has polled for")
+        self.assertEqual(len(self.calls("one")), len(self.calls("other")))
 
     def test_secagg_survives_a_kill_between_its_stages(self):
         sites = [self.site(n, app="masked", HOLD="collect_masked_vectors 2.2") for n in range(3)]
@@ -139,6 +141,19 @@ class AtSites(Case):
         self.assertIn("pass the earlier --dir, or --reset-lost-state", self.ended(sites[1], 1))
         self.ended(self.site(1, "--dir=older", "--reset-lost-state"))
         self.assertIn("it has lost its state", self.ended(server))
+
+    @long
+    def test_messages_to_an_absent_site_get_flowers_errors(self):
+        self.site(0)
+        server = self.server(sites=2, parts="expiry")
+        until(lambda: (self.folder / "study/flower.json").exists() and "awaited" in self.command("status", "./study"))
+        self.assertRegex(self.command("status", "./study"), r"site south +no round yet, awaited; it has not joined")
+        self.assertIn("these sites do not know that the study has finished: south", self.ended(server))
+        self.assertEqual(self.result("study"), [[3, 5]])
+        late = self.site(1)
+        until(lambda: "waiting for job" in late.text())
+        self.assertIn("had already finished", self.ended(self.server(sites=2, parts="expiry")))
+        self.ended(late)
 
     @long
     def test_mistakes_at_sites(self):

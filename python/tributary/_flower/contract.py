@@ -58,6 +58,13 @@ def set_identity(run_id: int, node_id: int) -> None:
     identity.task_id, identity.run_id, identity.node_id = 1, run_id, node_id
 
 
+def set_message_id(metadata: Any, id: str) -> None:
+    """Gives a pushed message its ID, by which an app may match the replies. Flower's own grids do the same."""
+    vars(metadata)["_message_id"] = id
+    if metadata.message_id != id:  # The class does not show this name.
+        CONTRACT._replace(names={"Metadata": ("_message_id",)}).check("flwr", {"Metadata": object()})
+
+
 def parse_pairs(flag: str, given: Optional[list[str]]) -> dict:
     """Returns the values of --run-config or --node-config."""
     try:

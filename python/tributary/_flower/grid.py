@@ -184,6 +184,7 @@ class StudyGrid(Grid):
                 bodies[id(message.content)] = body, self.hasher.body(body)
             node, number = int(meta.dst_node_id) - FIRST_NODE, self.sent + len(letters) + 1
             head = Head(number, node, str.__str__(meta.message_type), meta.group_id, float(meta.ttl))
+            contract.set_message_id(meta, str(number))
             letters.append(Letter(head, *bodies[id(message.content)]))
         return letters
 
