@@ -201,6 +201,13 @@ class Steering(unittest.TestCase):
         self.cluster.kill(self.status()["coordinator"])
         self.assert_ends_as_simulated(sites, folder, tributary.steer("j", WorstTwo(folder)))
 
+    def test_a_stopped_job_gives_no_final_parameters(self):
+        self.start_cluster()
+        self.steer_until_killed(self.folder())
+        self.assertIn("is stopped at step 3", self.cluster.ps("stop", "j"))
+        with self.assertRaisesRegex(tributary.Stopped, "run steer again"):
+            tributary.steer("j", WorstTwo(self.folder()))
+
     def test_lost_metrics_are_reported(self):
         class Stopping:
             def after_round(_, round, arrays, metrics):

@@ -89,13 +89,18 @@ func (p *parent) steer(ctx context.Context, q *steerRequest) (r attach.None, err
 		return r, err
 	case state == watch.Halted:
 		return r, fmt.Errorf("%w: %s", client.ErrHalted, reason)
+	case state == watch.Stopped:
+		s, err := admin.StatusOf(ctx, steerer.NATS, rec)
+		if err != nil {
+			return r, err
+		}
+		if !s.BudgetSpent {
+			return r, fmt.Errorf("%w before its last round; after tributary resume %s, run steer again", client.ErrStopped, q.Name)
+		}
+		p.Conn.Warn(fmt.Sprintf("job %q has ended before its last round, because its privacy budget is spent", q.Name))
 	}
 	params, err := p.finalParams(ctx, q.Name)
-	err = errors.Join(err, p.writeParams(params))
-	if err == nil && state == watch.Stopped {
-		p.Conn.Warn(fmt.Sprintf("job %q was stopped before its last round: %s", q.Name, reason))
-	}
-	return r, err
+	return r, errors.Join(err, p.writeParams(params))
 }
 
 // awaitJob returns the record of a job, and waits up to Patience for the job to be submitted.
