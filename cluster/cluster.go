@@ -57,15 +57,6 @@ func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats,
 // RestoreOutdated restores a job from the folders of servers that are not running, if the store is older than
 // these or lacks the job. folders maps the servers' names to their folders. It returns nil if there is nothing to restore.
 func RestoreOutdated(ctx context.Context, a authority.Authority, name string, folders map[string]string) (*admin.Restoration, error) {
-	r, err := PlanOutdated(ctx, a, name, folders)
-	if r == nil {
-		return nil, err
-	}
-	return r, r.Do(ctx, a)
-}
-
-// PlanOutdated is [RestoreOutdated] without its last step. It takes an outdated job out of the store.
-func PlanOutdated(ctx context.Context, a authority.Authority, name string, folders map[string]string) (*admin.Restoration, error) {
 	nodes := map[string]*Node{}
 	var servers []string
 	for server, dir := range folders {
@@ -94,5 +85,5 @@ func PlanOutdated(ctx context.Context, a authority.Authority, name string, folde
 	if all[0].Err != nil {
 		return nil, all[0].Err
 	}
-	return &all[0], nil
+	return &all[0], all[0].Do(ctx, a)
 }

@@ -34,21 +34,19 @@ func (s SoleStore) Restore(ctx context.Context) error {
 }
 
 func (s SoleStore) restore(ctx context.Context, name string) error {
-	r, err := cluster.PlanOutdated(ctx, s.Store, name, map[string]string{filepath.Base(s.Server): s.Server})
+	r, err := cluster.RestoreOutdated(ctx, s.Store, name, map[string]string{filepath.Base(s.Server): s.Server})
 	if r == nil && err == nil {
 		err = s.checkUnrecorded(ctx, name)
 	}
 	switch {
+	case r != nil && err != nil:
+		return fmt.Errorf("job %q is not restored: %w", name, err)
 	case err != nil:
 		return fmt.Errorf("the store in %s lacks job %q, which cannot be restored: %w; put its files back, or start over with --fresh",
 			s.Folder.Dir, name, err)
-	case r == nil:
-		return nil
+	case r != nil:
+		s.Say("the run's store was lost, damaged or older than its checkpoints, so job %q is restored at %s %d", name, jobflags.StepUnit(r.Job.Spec), r.Step)
 	}
-	if err := r.Do(ctx, s.Store); err != nil {
-		return fmt.Errorf("job %q is not restored: %w", name, err)
-	}
-	s.Say("the run's store was lost, damaged or older than its checkpoints, so job %q is restored at %s %d", name, jobflags.StepUnit(r.Job.Spec), r.Step)
 	return nil
 }
 
