@@ -26,6 +26,8 @@ func (c *Custom) Amend(was *job.Record) (*job.Record, error) {
 			return !grows
 		case "closing.deadline", "closing.quorum": // In a simulation they are a part of the experiment.
 			return len(c.Sites) == 0
+		case "federated.all_sites": // Its default follows closing.
+			return false
 		case "federated.fraction_evaluate": // A run of zero rounds has another default.
 			return !extends || from.StepCount() > 0
 		}

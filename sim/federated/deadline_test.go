@@ -189,9 +189,10 @@ func TestSamplesPassOverGoneSites(t *testing.T) {
 func TestResumeChangesTheDeadline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		dir, want := t.TempDir(), []string{"abcd", "ab", "abc", "abcd"}
+		amendments := []int{0, 4, 3, 4} // the rounds, both fields of closing, and all_sites if closing comes or goes
 		for i, closing := range []string{"", fiveMinutes, "closing: {deadline: 1m, quorum: 3}", ""} {
 			w, rounds, err := resumeStudy(t, dir, scriptedStudy(t, strings.Repeat("1379 ", i+1), "", closing))
-			if err != nil || !slices.Equal(countedSites(rounds), want[i:i+1]) || i > 0 && len(rounds[0].Amendments) != 3 {
+			if err != nil || !slices.Equal(countedSites(rounds), want[i:i+1]) || len(rounds[0].Amendments) != amendments[i] {
 				t.Fatalf("%s: it counts %v, with the error %v", closing, countedSites(rounds), err)
 			}
 			wantModelOf(t, w, want[:i+1])
