@@ -100,7 +100,7 @@ func sitesEqualTheSimulation(t *testing.T, data string) {
 		t.Fatalf("after %d rounds the parameters are %v, and %v in the simulation", len(rounds), results[0].Params, want)
 	}
 	for i, r := range rounds {
-		if w := wantRounds[i]; r.Judges != 3 || math.Abs(*r.ClientAccuracy-*w.ClientAccuracy) > 1e-12 || math.Abs(r.ClientLoss-w.ClientLoss) > 1e-12 {
+		if w := wantRounds[i]; r.Judges != 3 || !sameAccuracy(r.ClientAccuracy, w.ClientAccuracy) || math.Abs(r.ClientLoss-w.ClientLoss) > 1e-12 {
 			t.Errorf("round %d: evaluated %+v, and %+v in the simulation", r.Round, r.Judged, w.Judged)
 		}
 		if own := wantRounds[i].ClientEvaluations; len(own) != 3 || simulated.Data.Regression && own[0].Metrics["rmse"] == 0 {
@@ -219,4 +219,9 @@ func TestLateSiteIsWarnedWheneverItLearnsOfTheEnd(t *testing.T) {
 	if got := warningsOf("early", neverAdmitted{c.Connect("again")}); got != "" {
 		t.Errorf("the site that trained is warned after a restart: %s", got)
 	}
+}
+
+// sameAccuracy reports whether two accuracies agree, or are both absent as in a regression.
+func sameAccuracy(a, b *float64) bool {
+	return a == nil && b == nil || a != nil && b != nil && math.Abs(*a-*b) <= 1e-12
 }
