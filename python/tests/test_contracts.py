@@ -26,7 +26,8 @@ IS_CHECKED = torch.__version__ >= private_names.SINCE["torch"]
 EXEMPT = {
     "of Python": "_args_from_interpreter_flags _asdict _current_frames _exit _getframe _initializing _inst _make",
     "of numpy, tqdm and datasets": "_rand _instances _distributed _ex_iterable",
-    "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _tributary_length_reads _warned_ _write_rows",
+    "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _per_second _tributary_length_reads _warned_ _write_rows",
+    "left on a model by Accelerate, and only put back as they were": "_is_accelerate_prepared _original_forward",
     "only of releases of torch that cannot change": "_LRScheduler _step_count _with_counter",
     "left out of an optimizer's state, which would save or refuse it under another name": """
         _distributed_c10d _optimizer_load_state_dict_post_hooks _optimizer_load_state_dict_pre_hooks _optimizer_state_dict_post_hooks
@@ -63,8 +64,8 @@ class Source(unittest.TestCase):
     """A new private name belongs in _frameworks/private_names.py, or in the _contract.py of its adapter."""
 
     def test_names_that_the_package_does_not_define(self):
-        names = used_names.in_folder(PACKAGE)
-        self.assertEqual(names.used - names.defined - listed("hf", "lightning"), set())
+        names, of_flower = used_names.in_folder(PACKAGE), used_names.in_file(PACKAGE / "_flower" / "contract.py").used
+        self.assertEqual(names.used - names.defined - listed("hf", "lightning") - of_flower, set())
 
     @unittest.skipUnless(IS_CHECKED, "NOT RUN: this version of torch is not checked")
     def test_names_that_torch_has_too(self):

@@ -58,7 +58,10 @@ _OF_TORCH = (
     Use(_SIMULATION, "TypedStorage", "_internal _untyped_storage"),
 )
 _OF_FABRIC = (Use("the check of prepared optimizers and loaders", "wrappers", "_FabricDataLoader _FabricOptimizer"),)
-_OF_LIGHTNING = (Use(_DIVIDED, "Trainer", "_fit_impl"),)
+_OF_LIGHTNING = (
+    Use(_DIVIDED, "Trainer", "_fit_impl"),
+    Use("a round's own order of examples", "trainer.connectors.data_connector", "_get_distributed_sampler"),
+)
 
 # The uses by the module after whose import they are checked.
 USES = {
