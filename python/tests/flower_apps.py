@@ -270,7 +270,8 @@ def old_strategy(context, **options):
 
 
 def server_fn(context):
-    return ServerAppComponents(strategy=old_strategy(context), config=ServerConfig(num_rounds=context.run_config["rounds"]))
+    config = ServerConfig(context.run_config["rounds"], round_timeout=context.run_config["timeout"])
+    return ServerAppComponents(strategy=old_strategy(context), config=config)
 
 
 old_client = ClientApp(client_fn, mods=[counting_mod])

@@ -36,8 +36,8 @@ class Results(Case):
         self.assertFalse((self.folder / "study/journal").exists(), "a finished study deletes the replies")
 
     def test_server_fn_equals_flowers_own_server(self):
-        self.simulate("study", app="old", env={"KILL": "old 2"}, status=KILLED)
-        self.simulate("study", app="old")
+        self.simulate("study", app="old", timeout=1e-9, env={"KILL": "old 2"}, status=KILLED)
+        self.assertIn("timeout of 1e-09 s, and Flower would have left", self.simulate("study", app="old", timeout=1e-9))
         np.testing.assert_allclose(self.result("study"), self.plain_loop("old_"), rtol=1e-13)  # Its order varies.
         self.assertEqual(len(self.calls("study")), len(self.calls("plain")))
         self.assertRegex(self.command("status", "./study"), r"finished, 3 of 3 rounds complete\nmetrics +loss \d.*, client loss \d")

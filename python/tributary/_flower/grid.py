@@ -235,17 +235,18 @@ class StudyGrid(Grid):
         began = time.monotonic()
         limit = math.inf if timeout is None else timeout
         deadline = began + limit if self.nodes.are_timed else math.inf
+        shortest = min(limit, *(self._open[number].ttl for number in missing))  # A `round_timeout` becomes a TTL.
         replies: dict[int, Reply] = {}
         while missing := missing - replies.keys():
             if (left := deadline - time.monotonic()) <= 0:
                 self.nodes.drop(sorted(missing))
                 break
             replies.update(self.nodes.receive(min(left, WAIT_SECONDS)))
-        if not self.nodes.are_timed and time.monotonic() - began > limit:
+        if not self.nodes.are_timed and time.monotonic() - began > shortest:
             self._warn(
                 "replies took longer than the app's timeout of %g s, and Flower would have left them out: "
                 "a simulation, and a server with --reproducible, wait for all",
-                limit,
+                shortest,
             )
         self._record({"kind": "pull", "replies": replies, "late": sorted(missing)}, records)
 
