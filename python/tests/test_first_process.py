@@ -103,6 +103,17 @@ class Turns(Case):
                 script.leave()
             a, b = b, a
 
+    def test_the_file_ends_with_the_last_block_so_that_a_kill_leaves_nothing(self):
+        a, b = self.scripts(first, "xx")
+        for _ in range(2):
+            self.assertEqual(a.enter(), "inside")
+            self.assertIn(WAITS, b.enter())
+            a.leave()
+            self.assertEqual(b.event(), "inside")
+            self.assertEqual(len(list(self.dir.glob("*.lock"))), 1)
+            b.leave()
+            self.assertEqual(os.listdir(self.dir), ["x"])
+
     def test_next_runs_alone_if_the_first_fails(self):
         a, b, c, d = self.scripts(first, "xxxx")
         a.enter()

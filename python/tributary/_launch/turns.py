@@ -12,6 +12,7 @@ import logging
 import os
 import sys
 import tempfile
+import threading
 import time
 import traceback
 import weakref
@@ -50,9 +51,9 @@ def first_alone(what: str, local: bool) -> Iterator[None]:
     """Lets the first process that arrives run a block alone, and then the others together.
 
     If the first one fails within the block, the next one runs alone. With `local`, each machine has its own first one.
+    A process that arrives when no other is in any block counts as the first, and so has nobody to wait for.
     """
-    file = _lasting_file(local, os.getpid())
-    with _deeper() as depth, contextlib.ExitStack() as stack:
+    with _file_of_blocks(local, os.getpid()).used() as file, _deeper() as depth, contextlib.ExitStack() as stack:
         if file is None:
             yield
             return
@@ -130,9 +131,40 @@ def _deeper() -> Iterator[int]:
         os.environ[DEPTH] = str(int(os.environ.get(DEPTH, 1)) - 1)  # The blocks of threads may end in any order.
 
 
+class _FileOfBlocks:
+    """The file of `first_alone`. It exists only while a process is in a block, so a later kill leaves nothing."""
+
+    def __init__(self, local: bool) -> None:
+        self._local = local
+        self._file: Optional[LockFile] = None
+        self._lock = threading.Lock()
+        self._blocks = 0
+
+    @contextlib.contextmanager
+    def used(self) -> Iterator[Optional[LockFile]]:
+        with self._lock:
+            if not self._blocks and not (self._file and self._file.rejoin()):
+                self._file = _open("local-first" if self._local else "first", self._local)
+            self._blocks += 1
+        pid = os.getpid()
+        try:
+            yield self._file
+        finally:
+            if os.getpid() == pid:  # A process that was forked within the block has no locks.
+                with self._lock:
+                    self._blocks -= 1
+                    if self._file and not self._blocks:
+                        self._file.leave()
+
+
+@functools.lru_cache(maxsize=None)
+def _file_of_blocks(local: bool, pid: int) -> _FileOfBlocks:
+    return _FileOfBlocks(local)
+
+
 @functools.lru_cache(maxsize=None)
 def _lasting_file(local: bool, pid: int) -> Optional[LockFile]:
-    return _open("local-first" if local else "first", local)
+    return _open("local-finished" if local else "finished", local)
 
 
 def _open(name: str, local: bool) -> Optional[LockFile]:
