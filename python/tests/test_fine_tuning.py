@@ -128,6 +128,9 @@ class Rounds(Case):
             self.assertEqual(model.seen, plain.seen)
             torch.testing.assert_close(result.arrays, trained(plain), rtol=0, atol=1e-6)
             self.assertAlmostEqual(sum(one["loss"] for one in result.rounds) / 3, loss, places=5)
+            summary = trainer.state.log_history[-1]
+            self.assertAlmostEqual(summary["train_loss"], result.rounds[-1]["loss"], places=5)
+            self.assertEqual(round(3 * summary["train_steps_per_second"] * summary["train_runtime"] / whole.get("max_steps", 36)), 1)
             self.assertEqual(("forward" in vars(model), set(os.listdir(trainer.args.output_dir))), (False, before))
 
     def test_batches_by_length_continue_too(self):
@@ -159,6 +162,8 @@ class Rounds(Case):
         for text, trainer in ("FSDP", sharded), ("without a length", stream), ("use the plain Trainer", joining):
             with self.assertRaisesRegex(tributary.Invalid, text):
                 tributary.hf.client(trainer)
+        with self.assertRaisesRegex(tributary.Invalid, "in a federated client, use the plain Trainer"):
+            tributary.simulate(lambda _: tributary.hf.Trainer(Line(), transformers.TrainingArguments(**QUIET)))
 
 
 def save_tiny_model(folder):
@@ -267,6 +272,16 @@ class Study(Case):
         self.assert_arrays(sites, plain_study(lambda n: self.trainer(n, False), 3, self.STEPS, [2, 1]), atol=1e-5)
 
     @long
+    def test_trainers_that_share_one_model(self):
+        def make_client(number):
+            texts = self.example["load_texts"](number)
+            trainer = trl.SFTTrainer(first.model, first.args, train_dataset=texts["train"], eval_dataset=texts["test"])
+            return tributary.hf.client(trainer, steps=self.STEPS)
+
+        first = self.trainer(0)
+        self.assertEqual(tributary.simulate(make_client, **self.job).digest, tributary.simulate(self.client, **self.job).digest)
+
+    @long
     def test_processes(self):
         def make_client(number):
             return tributary.hf.client(make_trainer(number), steps=2)
@@ -279,7 +294,7 @@ class Study(Case):
 class Pretrained(Study):
     """It downloads distilbert/distilgpt2."""
 
-    test_processes = None
+    test_processes = test_trainers_that_share_one_model = None
 
     def base_model(self):
         pass
