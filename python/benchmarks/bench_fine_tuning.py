@@ -1,7 +1,7 @@
 """Measures the study of examples/federated/lora.py. It needs trl and peft, and downloads distilbert/distilgpt2.
 
 bench_fine_tuning.py rates    # the held-out loss under several strategies and server rates
-bench_fine_tuning.py round    # the time of a round at a site, beside a plain loop
+bench_fine_tuning.py round    # the time of a round, simulated and at a site, beside a plain loop
 """
 
 import argparse
@@ -12,6 +12,7 @@ import tempfile
 import time
 from typing import Any, Callable
 
+import datasets
 import torch
 import transformers
 
@@ -20,6 +21,8 @@ import tributary.hf
 
 EXAMPLE = runpy.run_path(str(pathlib.Path(__file__).resolve().parents[2] / "examples" / "federated" / "lora.py"))
 STEPS = 10
+EXAMINED = 4  # A simulation examines its first calls, which are not timed.
+CLOCKS = {"elapsed": time.perf_counter, "CPU of Python": time.process_time}
 RATES = [("FedAvg", 1.0), ("FedAvg", 2.0), ("FedAdam", 0.1), ("FedAdam", 0.01)]
 
 
@@ -79,27 +82,43 @@ def plain_loop(trainer: Any) -> Callable[[], None]:
     return run
 
 
+class Alternation(transformers.TrainerCallback):
+    """Runs the plain loop after each training. All time between two such loops belongs to a round."""
+
+    def __init__(self, trainer: Any) -> None:
+        self._loop = plain_loop(trainer)
+        self._marks: list[dict[str, float]] = []
+
+    def on_train_end(self, *_: Any, **__: Any) -> None:
+        self._marks.append({name: clock() for name, clock in CLOCKS.items()})
+        self._loop()
+        self._marks.append({name: clock() for name, clock in CLOCKS.items()})
+
+    def report(self, label: str) -> None:
+        """Prints the medians, and forgets the times."""
+        marks, self._marks = self._marks[2 * EXAMINED :], []
+        for name in CLOCKS:
+            spans = [b[name] - a[name] for a, b in zip(marks, marks[1:])]
+            loops, rounds = spans[::2], spans[1::2]
+            ratio = statistics.median(2 * x / (before + after) for x, before, after in zip(rounds, loops, loops[1:]))
+            plain, whole = statistics.median(loops), statistics.median(rounds)
+            print(f"{label}, {name}: plain loop {plain:.3f} s, round {whole:.3f} s, {ratio - 1:+.1%}", flush=True)
+
+
 def round_time(rounds: int) -> None:
-    """Alternates whole rounds of a simulation with the plain loop, which runs in the hook between them."""
+    """Compares each round with the plain loops before and after it, in a simulation and at a site."""
     trainer = small_trainer()
+    alternation = Alternation(trainer)
+    trainer.add_callback(alternation)
     client = tributary.hf.client(trainer, STEPS)
-    loop = plain_loop(trainer)
-    clocks = {"elapsed": time.perf_counter, "CPU": time.process_time}
-    marks: list[dict[str, float]] = []
-
-    class Between:
-        def after_round(self, *_: Any) -> None:
-            marks.append({name: clock() for name, clock in clocks.items()})
-            loop()
-            marks.append({name: clock() for name, clock in clocks.items()})
-
+    federated = {"clients": 1, "min_available_nodes": 1, "rounds": rounds, "fraction_evaluate": 0}
     with tempfile.TemporaryDirectory() as folder:
-        federated = {"clients": 1, "min_available_nodes": 1, "rounds": rounds}
-        tributary.simulate(lambda _: client, dir=folder, hooks=Between(), federated=federated)
-    for name in clocks:
-        spans = [b[name] - a[name] for a, b in zip(marks, marks[1:])][8:]  # A simulation examines its first four calls.
-        plain, federated_round = statistics.median(spans[::2]), statistics.median(spans[1::2])
-        print(f"{name}: plain loop {plain:.3f} s, round {federated_round:.3f} s, {federated_round / plain - 1:+.1%}")
+        tributary.simulate(lambda _: client, dir=f"{folder}/study", federated=federated)
+        alternation.report("simulation")
+        with tributary.local():
+            tributary.submit("rounds", client, federated=federated)
+            tributary.run_client("rounds", client, name="site", state=f"{folder}/state")
+        alternation.report("site")
 
 
 if __name__ == "__main__":
@@ -107,7 +126,9 @@ if __name__ == "__main__":
     parser.add_argument("what", choices=["rates", "round"])
     parser.add_argument("--rounds", type=int)
     args = parser.parse_args()
+    datasets.disable_progress_bars()
+    transformers.logging.disable_progress_bar()
     if args.what == "rates":
         rates(args.rounds or 4)
     else:
-        round_time(args.rounds or 20)
+        round_time(args.rounds or 16)
