@@ -84,6 +84,7 @@ def main() -> None:
     parser.add_argument("argument", nargs="?", default="0")
     args = parser.parse_args()
     datasets.disable_progress_bars()
+    transformers.logging.disable_progress_bar()
     if args.command == "simulate":
         result = tributary.simulate(make_client, dir="study", resume=True, keep_best="client_loss", **JOB)
         print("held-out loss", " ".join(f"{one['client_loss']:.3f}" for one in result.rounds))
