@@ -165,3 +165,21 @@ func TestOneOfTwoLaunchersWithOneTermEnds(t *testing.T) {
 		}
 	}
 }
+
+// A partition heals, and a machine that was replaced first meets one that has only just joined the new store. That relay
+// has not heard the replacement yet, so the old machine's own vote would let it displace a machine that trains.
+func TestMachineOfAnEarlierStoreHasNoVote(t *testing.T) {
+	const running = 2
+	for store, want := range map[int64]bool{running - 1: false, running: true} {
+		restarted := State{Phase: Meeting, Process: Process{Host: "a", Holds: Holding{Store: true, Plan: Plan{Store: store}, Term: 7}}}
+		returned := State{Phase: Meeting, Process: Process{Host: "a", Store: store, Term: 7}}
+		for _, own := range []State{restarted, returned} {
+			joined := State{Phase: Starting, Process: Process{Host: "c", Store: running, Term: 8}, Launch: Launch{Plan: Plan{Store: running, Size: 3}}}
+			a := agreement{exchange: exchange{view: View{own, {}, joined}, holders: holders{own.holder(), {Host: "b"}, joined.holder()},
+				contacts: []contact{{host: "a", vote: granted}, {host: "b"}, {host: "c", vote: granted}}}}
+			if got := a.admitted(running); got != want {
+				t.Errorf("a machine of store %d with term %d is admitted to store %d: %v, want %v", store, own.Term, running, got, want)
+			}
+		}
+	}
+}

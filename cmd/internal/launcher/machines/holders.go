@@ -36,10 +36,12 @@ func (all holders) replaced(place int, s State) bool {
 }
 
 // continues reports whether the launcher with state s has the address or the folder of the place's holder. The ports or
-// the locks then show that no earlier launcher is left.
-func (all holders) continues(place int, s State) bool {
+// the locks then show that no earlier launcher is left. Having held the place in an earlier store than the given one does
+// not count, because another machine may have taken it since.
+func (all holders) continues(place int, s State, store int64) bool {
 	h := all[place]
-	return h.Term > 0 && h.Host == s.Host || s.Holds.Store && s.Holds.Term >= h.Term
+	hasAddress := h.Term > 0 && h.Host == s.Host && (h.Store == 0 || h.Store >= store) // It is 0 for a listed machine that has not come.
+	return hasAddress || s.Holds.Store && s.Holds.Plan.Store >= store && s.Holds.Term >= h.Term
 }
 
 func (all holders) latestTerm() (term int64) {

@@ -65,7 +65,7 @@ func (a *agreement) plan() (*Plan, error) {
 	if plan == nil && err == nil && a.own.MinMachines > 0 {
 		plan = a.planWithPart(v)
 	}
-	if plan == nil || v.Any(State.hasPlan) && !a.admitted() {
+	if plan == nil || v.Any(State.hasPlan) && !a.admitted(plan.Store) {
 		return nil, err
 	}
 	latest := a.latestStore(v, plan.Run)
@@ -94,14 +94,14 @@ func (v View) withoutFlags() View {
 	return v
 }
 
-// admitted reports whether a majority of the brokers' launchers grants this launcher its place in a running job.
+// admitted reports whether a majority of the brokers' launchers grants this launcher its place in a running store.
 // Newcomers have no vote, not even for themselves, since the machines that they replace may only be cut off.
-func (a *agreement) admitted() bool {
+func (a *agreement) admitted(store int64) bool {
 	votes := 0
 	for place, c := range a.contacts {
 		voter := a.view[place]
 		founder := a.view.Any(func(s State) bool { return slices.Contains(s.Founders, voter.Started) })
-		if c.vote == granted && c.host == voter.Host && (founder || a.holders.continues(place, voter)) && !a.isContested(place) {
+		if c.vote == granted && c.host == voter.Host && (founder || a.holders.continues(place, voter, store)) && !a.isContested(place) {
 			votes++
 		}
 	}
