@@ -188,12 +188,14 @@ def plain_study(make_trainer, rounds, steps, processes):
             for p, x in zip(parameters, weights):
                 p.data.copy_(torch.from_numpy(x))
             rows, batch = trainer.train_dataset, 4 * size
-            optimizer = torch.optim.AdamW(parameters, weight_decay=0)
+            optimizer = torch.optim.AdamW(parameters, eps=trainer.args.adam_epsilon, weight_decay=0)
             for step in range(number * steps, (number + 1) * steps):
                 epoch, index = divmod(step, -(-len(rows) // batch))
                 order = torch.randperm(len(rows), generator=torch.Generator().manual_seed(42 + epoch)).tolist() * 2
                 optimizer.zero_grad()
-                trainer.model(**trainer.data_collator([rows[i] for i in order[index * batch:(index + 1) * batch]])).loss.backward()
+                inputs = trainer.data_collator([rows[i] for i in order[index * batch:(index + 1) * batch]])
+                tokens = trainer._get_num_items_in_batch([inputs], "cpu")  # For GPT-2 it counts the first ones too.
+                trainer.model(**inputs, num_items_in_batch=tokens).loss.backward()
                 torch.nn.utils.clip_grad_norm_(parameters, 1.0)
                 optimizer.param_groups[0]["lr"] = trainer.args.learning_rate * (1 - step / (rounds * steps))
                 optimizer.step()
@@ -230,15 +232,17 @@ class Study(Case):
         self.example["load_texts"] = small.__getitem__
         self.job = {**self.example["JOB"], "federated": {**self.example["JOB"]["federated"], "rounds": 3}}
 
-    def trainer(self, number, dropout=True):
+    def trainer(self, number, comparable=False):
+        """A comparable trainer has no dropout, and its Adam does not turn the rounding of a gradient near 0 into a step."""
         trainer = self.example["make_trainer"](number)
         trainer.remove_callback(transformers.PrinterCallback)
-        if not dropout:
+        if comparable:
+            trainer.args.adam_epsilon = 1e-4
             trl.trainer.utils.disable_dropout_in_model(trainer.model)
         return trainer
 
-    def client(self, number, *callbacks, dropout=True):
-        trainer = self.trainer(number, dropout)
+    def client(self, number, *callbacks, comparable=False):
+        trainer = self.trainer(number, comparable)
         for callback in callbacks:
             trainer.add_callback(callback)
         return tributary.hf.client(trainer, steps=self.STEPS)
@@ -249,9 +253,9 @@ class Study(Case):
             subprocess.run([PS, "keys", self.sites.path("keys"), "--add", name, "--job", "lora"], check=True, stdout=subprocess.DEVNULL)
         tributary.submit("lora", self.client(0), creds=self.sites.creds("operator"), **self.job)
 
-    def site(self, number, *callbacks, size=1, dropout=True):
+    def site(self, number, *callbacks, size=1, comparable=False):
         options = dict(number=number, creds=self.sites.creds(f"site-{number}"), replace=True, reproducible=True, state="state")
-        return self.fork(lambda: tributary.run_client("lora", self.client(number, *callbacks, dropout=dropout), **options), size)
+        return self.fork(lambda: tributary.run_client("lora", self.client(number, *callbacks, comparable=comparable), **options), size)
 
     def test_sites_with_tls_have_the_simulations_digest_although_one_is_killed(self):
         result = tributary.simulate(self.client, dir="study", **self.job)
@@ -268,8 +272,8 @@ class Study(Case):
 
     def test_a_site_of_two_processes_agrees_with_a_plain_loop(self):
         self.start()
-        sites = self.site(0, size=2, dropout=False) + self.site(1, dropout=False)
-        self.assert_arrays(sites, plain_study(lambda n: self.trainer(n, False), 3, self.STEPS, [2, 1]), atol=1e-5)
+        sites = self.site(0, size=2, comparable=True) + self.site(1, comparable=True)
+        self.assert_arrays(sites, plain_study(lambda n: self.trainer(n, comparable=True), 3, self.STEPS, [2, 1]), atol=1e-5)
 
     @long
     def test_trainers_that_share_one_model(self):
