@@ -203,10 +203,15 @@ class Steering(unittest.TestCase):
 
     def test_a_stopped_job_gives_no_final_parameters(self):
         self.start_cluster()
-        self.steer_until_killed(self.folder())
+        folder = self.folder()
+        sites = self.steer_until_killed(folder)
         self.assertIn("is stopped at step 3", self.cluster.ps("stop", "j"))
-        with self.assertRaisesRegex(tributary.Stopped, "run steer again"):
-            tributary.steer("j", WorstTwo(self.folder()))
+        self.assertEqual([site.wait(200) for site in sites], [1, 1, 1])
+        with self.assertRaisesRegex(tributary.Stopped, "after tributary resume j, run steer again"):
+            tributary.steer("j", WorstTwo(folder))
+        self.cluster.ps("resume", "j")
+        sites = self.start_sites()
+        self.assert_ends_as_simulated(sites, folder, tributary.steer("j", WorstTwo(folder)))
 
     def test_lost_metrics_are_reported(self):
         class Stopping:
