@@ -10,6 +10,7 @@ import (
 
 	"tributary/cluster"
 	"tributary/cluster/admin"
+	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/launcher/machines"
@@ -167,8 +168,23 @@ func (m *listed) startOwnServer(ctx context.Context) error {
 	return m.startServer(ctx, serve.Host{}, o, at, &m.node)
 }
 
-// awaitJobs waits until one launcher, which may be this one, has restored and resumed the jobs.
+// awaitJobs waits until one launcher, which may be this one, has restored and resumed the jobs. It also waits for a store
+// that has lost its majority meanwhile.
 func (m *listed) awaitJobs(ctx context.Context) error {
+	line := machines.WaitingLine{Say: m.out.say}
+	err := m.tryJobs(ctx)
+	for errors.Is(err, authority.ErrUnavailable) && admin.Sleep(ctx, 2*retryEvery) {
+		if m.peers.Status().Duty != machines.Work {
+			return nil
+		}
+		line.Show("the brokers, which need a majority")
+		err = m.tryJobs(ctx)
+	}
+	return err
+}
+
+// tryJobs is one attempt of [listed.awaitJobs].
+func (m *listed) tryJobs(ctx context.Context) error {
 	jobs, err := m.jobs(ctx)
 	if err != nil {
 		return err
@@ -199,6 +215,8 @@ func (m *listed) awaitJobs(ctx context.Context) error {
 	switch {
 	case errors.Is(err, recovery.ErrOtherDuty), err == nil && m.peers.Status().Duty != machines.Work:
 		return nil
+	case errors.Is(err, authority.ErrUnavailable):
+		return err
 	case err != nil:
 		return m.failAll(ctx, err)
 	}

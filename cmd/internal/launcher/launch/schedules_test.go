@@ -50,7 +50,8 @@ var endings = []event{
 
 // The first 20 schedules have every disturbance and every ending, with and without --until-finished.
 func TestSchedules(t *testing.T) {
-	for seed := range tier.Schedules(t, tier.Pick(20, 200, 2000)) {
+	found := []int{7500294, 7500473} // A broker's machine is killed while the others open the jobs.
+	for _, seed := range slices.AppendSeq(found, tier.Schedules(t, tier.Pick(20, 200, 2000))) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			inWorld(t, seed, func(w *world) {
 				w.drawFlags(seed%2 == 0)
