@@ -95,7 +95,7 @@ func (w *world) giveWay(l *launcher) {
 	}
 }
 
-// removeStrays ends the launchers that cannot find a run with all its machines, because their lists name none of those.
+// removeStrays ends the launchers whose lists name no machine of the run, if that is complete or nobody lists them.
 func (w *world) removeStrays() {
 	var members List
 	for _, l := range w.launchers {
@@ -106,7 +106,8 @@ func (w *world) removeStrays() {
 	for _, l := range w.launchers {
 		isMember := func(host string) bool { return slices.Contains(members, host) }
 		isOutside := l.own.KnownRun != w.run || !l.own.hasStarted()
-		if len(members) == len(w.list)-len(w.away) && isOutside && !slices.ContainsFunc(l.cfg.List, isMember) {
+		isUnknown := members != nil && !l.own.hasStarted() && w.find(func(m *launcher) bool { return m != l && slices.Contains(m.cfg.List, l.host) }) == nil
+		if (len(members) == len(w.list)-len(w.away) || isUnknown) && isOutside && !slices.ContainsFunc(l.cfg.List, isMember) {
 			w.kill(l)
 		}
 	}

@@ -118,7 +118,8 @@ func (w *world) recover() {
 }
 
 func TestSeededSchedules(t *testing.T) {
-	for seed := range tier.Schedules(t, tier.Pick(40, 1000, 3000)) {
+	found := []int{601188, 7401586, 7401756} // These have failed.
+	for _, seed := range slices.AppendSeq(found, tier.Schedules(t, tier.Pick(40, 1000, 3000))) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			w := newWorld(t, uint64(seed), 3+seed%6)
 			w.shared = w.draw.IntN(2) == 0

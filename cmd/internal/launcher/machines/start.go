@@ -141,6 +141,7 @@ func (a *agreement) adopt(plan Plan) {
 		s.begin(plan, a.cfg.Place < plan.BrokerCount())
 		s.Founders = founders
 		s.Replaces = false
+		s.Recovered = s.Recovered && !a.status.Late // It may have given up alone, and the others have not restored anything.
 		s.KnownRun = 0
 		if v.withoutSpentFlags().Any(func(s State) bool { return s.runWithJob() == plan.Run }) {
 			s.KnownRun = plan.Run
