@@ -178,7 +178,7 @@ def save_tiny_model(folder):
 
 
 def plain_study(make_trainer, rounds, steps, processes):
-    """FedAvg without Tributary or a Trainer's loop. `processes` has each site's number, which multiplies its batch."""
+    """FedAvg without Tributary or a Trainer's loop. `processes` has each site's number, which is its batches in a step."""
     trainers = [make_trainer(number) for number in range(len(processes))]
     weights = copy.deepcopy(trained(trainers[0].model))
     for number in range(rounds):
@@ -193,9 +193,11 @@ def plain_study(make_trainer, rounds, steps, processes):
                 epoch, index = divmod(step, -(-len(rows) // batch))
                 order = torch.randperm(len(rows), generator=torch.Generator().manual_seed(42 + epoch)).tolist() * 2
                 optimizer.zero_grad()
-                inputs = trainer.data_collator([rows[i] for i in order[index * batch:(index + 1) * batch]])
-                tokens = trainer._get_num_items_in_batch([inputs], "cpu")  # For GPT-2 it counts the first ones too.
-                trainer.model(**inputs, num_items_in_batch=tokens).loss.backward()
+                starts = range(index * batch, (index + 1) * batch, 4)
+                batches = [trainer.data_collator([rows[i] for i in order[start:start + 4]]) for start in starts]
+                tokens = trainer._get_num_items_in_batch(batches, "cpu")  # For GPT-2 it counts the first ones too.
+                for inputs in batches:
+                    trainer.compute_loss(trainer.model, inputs, num_items_in_batch=tokens).backward()  # TRL rounds in its own way.
                 torch.nn.utils.clip_grad_norm_(parameters, 1.0)
                 optimizer.param_groups[0]["lr"] = trainer.args.learning_rate * (1 - step / (rounds * steps))
                 optimizer.step()
