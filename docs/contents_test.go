@@ -64,7 +64,7 @@ var contents = []chapter{
 	}},
 	{"Use built-in models, or Go", []listedPage{
 		{"data.md", "Your own data", 1700, "How do I train on a CSV, Parquet or Excel file without code, and predict with the model?"},
-		{"jobs.md", "Job files", 780, "How do I write a job file, train asynchronously, leave stragglers behind, or fine-tune with LoRA?"},
+		{"jobs.md", "Job files", 800, "How do I write a job file, train asynchronously, leave stragglers behind, or fine-tune with LoRA?"},
 		{"search.md", "Tuning", 900, "How do I search for hyper-parameters?"},
 		{"go-api.md", "Go workers", 800, "How do I write a worker in Go?"},
 		{"research/README.md", "Research workloads", 0, "Which losses, policies and methods from papers are included, and do their claims hold?"},

@@ -60,6 +60,35 @@ class Changes(unittest.TestCase):
         s.close()
         self.assertEqual(self.step(self.join(lr=8)).params["w"][0], -15)
 
+    def test_command_scales_the_rates_of_a_loop(self):
+        import torch
+
+        def moves(lr, steps):
+            """Returns how far each step moves two groups, whose gradients are 1 and whose rates a scheduler halves."""
+            model = torch.nn.Linear(1, 1)
+            sgd = torch.optim.SGD([{"params": model.weight}, {"params": model.bias, "lr": 2.0}], lr=lr)
+            opt = tributary.wrap(model, sgd, "scaled", steps=4, nats=self.cluster.nats)
+            scheduler = torch.optim.lr_scheduler.ExponentialLR(opt, 0.5)
+            found = []
+            for x in opt.loader(torch.ones(8, 1), 1):
+                before, step = [p.item() for p in model.parameters()], opt.version
+                opt.zero_grad()
+                model(x).sum().backward()
+                opt.step()
+                scheduler.step()
+                if opt.version > step:
+                    found.append([round(was - p.item(), 4) for was, p in zip(before, model.parameters())])
+                if opt.version == steps:
+                    break
+            opt.close()
+            return found
+
+        self.assertEqual(moves(1.0, 1), [[1, 2]])
+        self.cluster.ps("stop", "scaled")
+        self.assertIn("resumes", self.cluster.ps("resume", "scaled", "--set", "optimizer.hyper.lr=8"))
+        self.assertEqual(moves(1.0, 3), [[4, 1], [2, 0.5]])
+        self.assertEqual(moves(8.0, 4), [[1, 0.25]])  # The script has got the same rates.
+
     def test_rate_and_expiry_of_a_table(self):
         def rows(s):
             return s.lookup("user", [1, 2, 3]).ravel().tolist()
