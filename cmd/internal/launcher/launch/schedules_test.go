@@ -50,7 +50,7 @@ var endings = []event{
 
 // The first 20 schedules have every disturbance and every ending, with and without --until-finished.
 func TestSchedules(t *testing.T) {
-	found := []int{7500294, 7500473} // A broker's machine is killed while the others open the jobs.
+	found := []int{7500294, 7500473, 7700356} // These have failed.
 	for _, seed := range slices.AppendSeq(found, tier.Schedules(t, tier.Pick(20, 200, 2000))) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			inWorld(t, seed, func(w *world) {

@@ -62,7 +62,7 @@ func (a *agreement) whileStaying() (Duty, error) {
 	case a.phase == Training:
 	case v.Any(State.Ends), v.ScriptsEnded() && seesAll && !v.resumesScripts():
 		return Stop, nil
-	case a.cfg.Limit > 0 && cutOff > a.cfg.Limit:
+	case a.cfg.Limit > 0 && cutOff > a.cfg.Limit+a.restoreWait():
 		return Exit, fmt.Errorf("this machine has reached no majority of the brokers for %v", a.cfg.Limit)
 	}
 	return Work, nil

@@ -135,6 +135,15 @@ func (a *agreement) noteSetback() {
 	}
 }
 
+// restoreWait returns how long the present machines wait before they restore the jobs, or 0 if they cannot. A launcher
+// must not give up meanwhile.
+func (a *agreement) restoreWait() time.Duration {
+	if a.setback.Job == "" || a.cfg.At(a.hosts).whyNoPart(a.view.withoutFlags()) != nil {
+		return 0
+	}
+	return a.setback.Wait()
+}
+
 // IsOpen reports whether the store has its majority, and a launcher has restored or resumed the jobs in it.
 func (v View) IsOpen() bool {
 	return v.HasMajority() && v.Any(func(s State) bool { return s.Job != "" })

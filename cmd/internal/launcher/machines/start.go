@@ -158,7 +158,7 @@ func (a *agreement) keepWaiting() (Duty, error) {
 	a.status.Awaited = a.awaited()
 	resumes := a.own.hasStarted() || a.cfg.UntilFinished && !a.beginsNewRun()
 	switch limit := a.cfg.Limit; {
-	case resumes && limit > 0 && a.inPhase.read(a.now) > max(limit, 2*patience):
+	case resumes && limit > 0 && a.inPhase.read(a.now) > max(limit, 2*patience)+a.restoreWait():
 		return Exit, fmt.Errorf("the job is unfinished, and this machine has waited for the step timeout of %v for %s", limit, a.status.Awaited)
 	case a.noArrival.read(a.now) <= a.longWait() || a.own.hasStarted():
 		return Wait, nil
