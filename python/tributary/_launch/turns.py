@@ -51,7 +51,7 @@ def first_alone(what: str, local: bool) -> Iterator[None]:
     """Lets the first process that arrives run a block alone, and then the others together.
 
     If the first one fails within the block, the next one runs alone. With `local`, each machine has its own first one.
-    A process that arrives when no other is in any block counts as the first, and so has nobody to wait for.
+    A process that arrives while no other process is inside a block counts as the first, and does not wait.
     """
     with _file_of_blocks(local, os.getpid()).used() as file, _deeper() as depth, contextlib.ExitStack() as stack:
         if file is None:

@@ -95,7 +95,8 @@ func (w *world) giveWay(l *launcher) {
 	}
 }
 
-// removeStrays ends the launchers whose lists name no machine of the run, if that is complete or nobody lists them.
+// removeStrays ends the launchers whose lists name no machine of the run. It does so only if the run has all its
+// machines, or if no other launcher lists them.
 func (w *world) removeStrays() {
 	var members List
 	for _, l := range w.launchers {
