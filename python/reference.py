@@ -11,6 +11,7 @@ import re
 from typing import Optional, Union
 
 import tributary
+from tributary._base.findings import FINDINGS
 
 PACKAGE = pathlib.Path(__file__).resolve().parent / "tributary"
 PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
@@ -34,6 +35,21 @@ how to use them. It uses these terms, and the [concepts](../concepts.md) have ot
 * The *broker* is the message server (NATS) through which workers and servers find each other.
 * A *rollback* returns a job to its latest checkpoint after a server has failed.
 * The *columns* of a loss are its named input tensors.
+"""
+
+ABOUT_FINDINGS = """
+## Findings
+
+A script that would get a wrong result raises `Refused` before the gradient in question counts. Its job stops at a
+checkpoint, and `tributary run` ends with status 1 instead of restarting it. Correct the script, and run the same
+command; outside of `tributary run`, first call `tributary resume JOB`. A process with only a worker's credentials
+cannot stop the job, and just leaves it.
+
+To accept a finding, pass its name in `allow=` of `wrap`, `Optimizer`, `DiLoCo` or Lightning's `adopt`, or in the
+`job_options` of `Trainer`.
+
+| name | finding | if you allow it |
+| --- | --- | --- |
 """
 
 FIRST = ["wrap", "Optimizer"]  # The other names follow in alphabetical order.
@@ -179,6 +195,7 @@ def page() -> str:
     public = [(tributary._MODULES[name], name, f"tributary.{name}") for name in names]
     text = INTRODUCTION
     text += "".join(section(title, definition(module, name), texts) for module, name, title in public + OTHERS)
+    text += ABOUT_FINDINGS + "".join(f"| `{name}` | {' | '.join(FINDINGS[name])} |\n" for name in sorted(FINDINGS))
     text += "\n## Exceptions\n\n| name | derived from | meaning |\n| --- | --- | --- |\n"
     for name in sorted(set(tributary.__all__) - set(tributary._MODULES)):
         bases = ", ".join(f"`{base.__name__}`" for base in getattr(tributary, name).__bases__)

@@ -119,17 +119,15 @@ class Models(unittest.TestCase):
         model["frozen"].requires_grad_(False)
         model.to(torch.bfloat16)
         before = {n: t.clone() for n, t in model.state_dict().items()}
-        opt = self.optimizer(model, "unusual", steps=2)
+        opt = self.optimizer(model, "unusual", steps=2, allow=["unfrozen"])
         x = torch.ones(2, 4, dtype=torch.bfloat16)
-        with self.assertLogs("tributary", logging.WARNING) as logs:
-            while not opt.ended:
-                _ = opt.unit
-                opt.zero_grad()
-                model["frozen"](model["tied"](model["a"](x))).float().sum().backward()
-                torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
-                opt.step()
-                model["frozen"].requires_grad_(True)  # too late
-        self.assertIn("frozen.weight was frozen when", logs.output[0])
+        while not opt.ended:
+            _ = opt.unit
+            opt.zero_grad()
+            model["frozen"](model["tied"](model["a"](x))).float().sum().backward()
+            torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
+            opt.step()
+            model["frozen"].requires_grad_(True)  # too late
         changed = {n for n, t in model.state_dict().items() if not torch.equal(t, before[n])}
         self.assertEqual(changed, {"a.weight", "a.bias", "tied.weight", "tied.bias"})
         self.assertTrue(torch.equal(model["tied"].weight, model["a"].weight))

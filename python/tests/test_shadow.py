@@ -96,9 +96,8 @@ class Shadow(unittest.TestCase):
             opt.train()
             opt.step()
         opt.eval()
-        with self.assertLogs("tributary", logging.WARNING) as logs:
+        with self.assertRaisesRegex(tributary.Refused, r"call opt.train\(\) before the forward pass"):
             opt.step()
-        self.assertIn("call opt.train() before the forward pass", "".join(logs.output))
 
     def test_without_shadow(self) -> None:
         opt = self.optimizer(network())

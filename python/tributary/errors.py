@@ -29,6 +29,10 @@ class Invalid(TributaryError, ValueError):
     """Settings or numbers that no job can have."""
 
 
+class Refused(Invalid):
+    """The script does something that would give a wrong result."""
+
+
 class JobDiffers(TributaryError, ValueError):
     """A job of this name exists and is another one."""
 

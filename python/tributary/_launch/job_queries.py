@@ -3,6 +3,7 @@
 import contextlib
 from typing import Iterator, NamedTuple, Optional
 
+from ..errors import TributaryError
 from ..worker import Worker, flags
 
 CONNECTION = ("nats", "join", "token", "creds", "ca")  # the arguments that name a cluster
@@ -48,6 +49,12 @@ def describe(job: str, connection: dict) -> Optional[Description]:
 def stop(job: str, connection: dict) -> None:
     """Asks a job to stop at a checkpoint. Its workers have to continue until it has."""
     _ask("stop", job, connection)
+
+
+def stop_if_possible(job: str, connection: dict) -> None:
+    """Is like `stop`, but does nothing if the job has ended, or if the credentials are only a worker's."""
+    with contextlib.suppress(TributaryError):
+        stop(job, connection)
 
 
 def _ask(op: str, job: str, connection: dict) -> dict:

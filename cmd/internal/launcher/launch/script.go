@@ -205,11 +205,15 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 			l.parts.Dismiss()
 			return scriptEnd{}
 		}
+		crash := new(scriptError)
+		if errors.As(err, &crash) && crash.is("Refused") { // Other processes would get the wrong result, too.
+			_, finding, _ := strings.Cut(crash.exception, ": ")
+			w.endRun("", fmt.Errorf("the script was refused, and is not started again: %s", finding))
+		}
 		if err == nil || ctx.Err() != nil || w.endsRun(ctx, err) {
 			return scriptEnd{}
 		}
 		isOver := l.trainingIsOver(ctx)
-		crash := new(scriptError)
 		switch isRefusal := errors.As(err, &crash) && crash.isRefusal(); {
 		case isRefusal && (!isOver || len(p.served) == 0):
 			return l.giveUp(index, crash, err)
@@ -259,7 +263,7 @@ func (e *scriptError) is(class string) bool {
 
 // isRefusal reports whether the package has rejected the script's arguments.
 func (e *scriptError) isRefusal() bool {
-	return e.is("JobDiffers") || e.is("Invalid") || e.is("OtherExperiment")
+	return e.is("JobDiffers") || e.is("Invalid") || e.is("OtherExperiment") || e.is("Refused")
 }
 
 // killAfter is how long a script may take to end after SIGTERM.

@@ -1,4 +1,4 @@
-"""Warns of things that a loop does which work with a torch optimizer, but not in a job."""
+"""Finds things that a loop does which work with a torch optimizer, but not in a job."""
 
 import sys
 
@@ -13,7 +13,7 @@ from .check import Check, UnguardedCheck
 
 
 class EvaluatedWeights(UnguardedCheck):
-    """Warns of a step() while the model has the weights that `Optimizer.eval` put there."""
+    """Refuses a step() while the model has the weights that `Optimizer.eval` put there."""
 
     def __init__(self, member: Member, tensors: ModelTensors) -> None:
         self._member = member
@@ -21,10 +21,10 @@ class EvaluatedWeights(UnguardedCheck):
 
     def computed(self, follows: bool) -> None:
         if self._tensors.evaluated and not self._tensors.match_work():
-            self._member.warn(
-                "job %r: step() after opt.eval() pushes a gradient at the evaluated weights, "
+            self._member.refuse(
+                "evaluated-weights",
+                f"job {self._member.job!r}: step() after opt.eval() would push a gradient at the evaluated weights, "
                 "not at the trained ones: call opt.train() before the forward pass",
-                self._member.job,
             )
 
 
@@ -41,11 +41,10 @@ class Habits(Check):
         job = self._member.job
         thawed = [n for n, p in self._tensors.frozen.items() if p.grad is not None]
         if thawed:
-            warn(
-                "job %r: %s was frozen when the job was joined, and is not trained: "
-                "make another job for what comes after",
-                job,
-                thawed[0],
+            self._member.refuse(
+                "unfrozen",
+                f"job {job!r}: {thawed[0]} was frozen when the job was joined, so the job cannot train it: "
+                "give it to the optimizer and freeze it only after wrap(), or make another job for what comes after",
             )
         if not follows:
             warn(

@@ -1,0 +1,38 @@
+"""The findings for which a script is refused, because its result would be wrong, and `allow=`, which accepts them."""
+
+from typing import Callable, Iterable, Union
+
+from ..errors import Invalid, Refused
+
+# By name, what the script does, and what happens if it allows that. The Python reference prints this table.
+FINDINGS = {
+    "evaluated-weights": ("`step()` follows `opt.eval()` without `opt.train()`.", "The gradient counts as it is."),
+    "unfrozen": ("A parameter that was frozen at `wrap` gets a gradient.", "The parameter is not trained."),
+}
+
+Allow = Union[str, Iterable[str], None]
+
+
+class Refusals:
+    """Raises `Refused` for each finding that the user has not allowed.
+
+    Attributes:
+        stop: Is called before the error is raised. A member of a job replaces it, to stop the job.
+    """
+
+    def __init__(self, allow: Allow = None) -> None:
+        self._allowed = frozenset([allow] if isinstance(allow, str) else allow or ())
+        self.stop: Callable[[], None] = lambda: None
+        for name in self._allowed.difference(FINDINGS):
+            raise Invalid(f"allow= has {name!r}: want names from refusals, which are {', '.join(sorted(FINDINGS))}")
+
+    def allows(self, name: str) -> bool:
+        """Reports whether the user accepts a finding."""
+        assert name in FINDINGS, name
+        return name in self._allowed
+
+    def __call__(self, name: str, text: str) -> None:
+        """Refuses a finding, or returns if it is allowed. `text` says what is wrong, where, and what to do instead."""
+        if not self.allows(name):
+            self.stop()
+            raise Refused(f'{text}; if you mean it, pass allow=["{name}"]')
