@@ -36,6 +36,16 @@ func (p *pulls) forgetGone() (lent bool) {
 	return lent
 }
 
+// readsOverwritten reports whether the application computes on a version that [pulls.forgetGone] would discard.
+func (p *pulls) readsOverwritten() bool {
+	for i := range p.vers {
+		if v := &p.vers[i]; v.lent && p.isOverwritten(v) {
+			return true
+		}
+	}
+	return false
+}
+
 // isOverwritten reports whether a server has reused shared memory that v maps.
 func (p *pulls) isOverwritten(v *version) bool {
 	for _, tag := range v.tags {

@@ -162,6 +162,12 @@ func (s *Seat) Report(ctx context.Context, step uint64, name string, x float64) 
 	})
 }
 
+// IsOverwritten is [Worker.IsOverwritten].
+func (s *Seat) IsOverwritten(ctx context.Context) (is bool, err error) {
+	err = s.w.call(ctx, func() { is = s.shared.state.readsOverwritten(s.state) })
+	return is, err
+}
+
 // First is [Worker.First]. It is true for at most one seat.
 func (s *Seat) First(ctx context.Context) bool {
 	first := false

@@ -129,7 +129,7 @@ func (r *adafactor[T]) Spec() *Spec { return &r.spec }
 // Prepare stores in k.Coef the weight of the new squared gradients and the step's learning rate, which depends only on
 // the step number in relative mode.
 func (r *adafactor[T]) Prepare(_ int, k *Step) {
-	t := float64(k.T)
+	t := float64(k.count())
 	rate := k.LR
 	if r.relative {
 		most := 1e-2

@@ -56,7 +56,7 @@ func (r *adagrad[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores the decayed learning rate in k.Coef.
 func (r *adagrad[T]) Prepare(_ int, k *Step) {
-	k.Coef = append(k.Coef[:0], k.LR/(1+float64(float64(k.T-1)*r.lrDecay)))
+	k.Coef = append(k.Coef[:0], k.LR/(1+float64(float64(k.count()-1)*r.lrDecay)))
 }
 
 // Apply adds the squared gradient to the running sum and writes the parameters after an Adagrad step to s.Out.

@@ -53,8 +53,8 @@ func (r *adam[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores Adam's bias-corrected step size and second-moment bias correction in k.Coef.
 func (r *adam[T]) Prepare(_ int, k *Step) {
-	step := k.LR / biasCorrection(r.at(k).b1, k.T)
-	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
+	step := k.LR / biasCorrection(r.at(k).b1, k.count())
+	root := 1 / math.Sqrt(biasCorrection(r.b2, k.count()))
 	k.Coef = append(k.Coef[:0], step, root)
 }
 

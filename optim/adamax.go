@@ -46,7 +46,7 @@ func (r *adaMax[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores the bias-corrected step size in k.Coef.
 func (r *adaMax[T]) Prepare(_ int, k *Step) {
-	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.T))
+	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.count()))
 }
 
 // Apply writes the parameters after an AdaMax step to s.Out. The step divides the first moment by a decaying maximum of

@@ -67,8 +67,8 @@ func (r *amsgrad[T]) Spec() *Spec { return &r.spec }
 // Prepare stores AMSGrad's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *amsgrad[T]) Prepare(_ int, k *Step) {
 	h := r.at(k)
-	step := k.LR / biasCorrection(h.b1, k.T)
-	root := 1 / math.Sqrt(biasCorrection(h.b2, k.T))
+	step := k.LR / biasCorrection(h.b1, k.count())
+	root := 1 / math.Sqrt(biasCorrection(h.b2, k.count()))
 	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*h.wd))
 }
 

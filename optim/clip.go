@@ -83,6 +83,7 @@ func ClipOnly[T Float](rule Rule[T], c ClipSpec, only func(*layout.Tensor) bool)
 	}
 	r := &clip[T]{rule: rule, spec: *inner, only: only, value: c.Value, phase: len(inner.Phases) - 1}
 	r.spec.Name = inner.Name + " with clipping"
+	r.spec.clipsModel = c.Norm > 0
 	var passes []Pass
 	for _, s := range []clipStage{{clipRows, c.Adaptive}, {clipTensor, c.TensorNorm}, {clipModel, c.Norm}} {
 		if s.bound > 0 {
@@ -151,7 +152,7 @@ func (r *clip[T]) Prepare(pass int, k *Step) {
 	factor := 1.0
 	if n > 0 {
 		if last := r.stages[n-1]; last.over == clipModel {
-			factor = normFactor(all[n-1][0][0], last.bound)
+			factor = normFactor(all[n-1][0][0], k.NormBound(last.bound))
 		}
 		k.Reduced = all[n:]
 	}
@@ -187,6 +188,9 @@ func (r *clip[T]) Apply(pass int, k *Step, s *Span[T]) {
 	if g := s.G[Grad]; g != nil && (r.only == nil || r.only(s.Tensor.Info)) { // an optional role may be absent
 		checkLen(len(s.W), len(g))
 		if v := T(r.value); r.value > 0 {
+			vec.Clamp(g, g, -v, v)
+		}
+		if v := T(k.hyper(OverrideClipValue, -1)); v >= 0 {
 			vec.Clamp(g, g, -v, v)
 		}
 		for i := range min(pass, n) {
@@ -255,6 +259,9 @@ func shorten[T Float](g []T, factor float64) {
 		vec.Scale(g, T(factor), g)
 	}
 }
+
+// NormBound returns the step's bound on the model's norm, given the job's own.
+func (k *Step) NormBound(own float64) float64 { return min(own, k.hyper(OverrideClipNorm, own)) }
 
 // ClipsNorm reports whether a bound on the norm changes a gradient with the given sum of squares.
 func ClipsNorm(squares, bound float64) bool { return normFactor(squares, bound) != 1 }

@@ -421,7 +421,7 @@ func (r *groups[T]) Prepare(c int, k *Step) {
 		if i < len(k.Rates) {
 			sub.LR = k.Rates[i]
 		}
-		sub.Overrides = k.appendOverrides(sub.Overrides[:0], i)
+		sub.Missed, sub.Overrides = k.Missed, k.appendOverrides(sub.Overrides[:0], i)
 		sub.Model = k.Model[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Next = k.Next[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Reduced = p.reduced(sub.Reduced, k.Reduced, pass)

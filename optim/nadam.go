@@ -53,15 +53,27 @@ func (r *nadam[T]) mu(t uint64) float64 {
 	return float64(r.b1 * (1 - float64(0.5*Pow(0.96, float64(float64(t)*r.psi)))))
 }
 
+// product returns Π before the step. A tensor that has missed updates has its own, of which only 1−Π matters.
+func (r *nadam[T]) product(k *Step) float64 {
+	if k.Missed == 0 {
+		return k.Model[0]
+	}
+	pi := 1.0
+	for t := uint64(1); t < k.count() && pi > 0x1p-60; t++ {
+		pi = float64(pi * r.mu(t))
+	}
+	return pi
+}
+
 // Prepare stores NAdam's weights of the gradient and the first moment, and the second-moment bias correction, in
 // k.Coef. It saves the running product of the momentum factors in k.Next.
 func (r *nadam[T]) Prepare(_ int, k *Step) {
-	now, next := r.mu(k.T), r.mu(k.T+1)
-	pi := float64(k.Model[0] * now)
+	now, next := r.mu(k.count()), r.mu(k.count()+1)
+	pi := float64(r.product(k) * now)
 	k.Next[0] = pi
 	ofGrad := float64(k.LR*(1-now)) / (1 - pi)
 	ofMoment := float64(k.LR*next) / (1 - float64(pi*next))
-	k.Coef = append(k.Coef[:0], ofGrad, ofMoment, 1/biasCorrection(r.b2, k.T))
+	k.Coef = append(k.Coef[:0], ofGrad, ofMoment, 1/biasCorrection(r.b2, k.count()))
 }
 
 // Apply updates both moments and writes the parameters after an Adam step with Nesterov momentum to s.Out.

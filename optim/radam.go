@@ -42,11 +42,11 @@ func (r *radam[T]) Spec() *Spec { return &r.spec }
 // Prepare stores the bias-corrected step size and the factor of a rectified step in k.Coef. The factor is 0 before
 // rectification begins.
 func (r *radam[T]) Prepare(_ int, k *Step) {
-	c2, limit, factor := biasCorrection(r.b2, k.T), 2/(1-r.b2)-1, 0.0
-	if rho := limit - 2*float64(k.T)*powInt(r.b2, k.T)/c2; rho > 5 {
+	c2, limit, factor := biasCorrection(r.b2, k.count()), 2/(1-r.b2)-1, 0.0
+	if rho := limit - 2*float64(k.count())*powInt(r.b2, k.count())/c2; rho > 5 {
 		factor = math.Sqrt((rho - 4) * (rho - 2) * limit * c2 / ((limit - 4) * (limit - 2) * rho))
 	}
-	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.T), factor)
+	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.count()), factor)
 }
 
 // Apply updates both moments and writes the parameters after a RAdam step to s.Out.

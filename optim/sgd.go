@@ -72,7 +72,7 @@ func (r *sgd[T]) Spec() *Spec { return &r.spec }
 // δ = 0 make u ← g.
 func (r *sgd[T]) Prepare(_ int, k *Step) {
 	mu, keep := k.hyper(OverrideMomentum, r.momentum), 1-r.damp
-	if k.T == 1 {
+	if k.count() == 1 {
 		mu, keep = 0, 1
 	}
 	k.Coef = append(k.Coef[:0], k.LR, mu, keep)

@@ -54,7 +54,7 @@ func newTorchAdafactor[T Float](v Values) (Rule[T], error) {
 // Prepare stores in k.Coef the weight of the new squared gradients, the learning rate capped at 1/sqrt(k.T), and the
 // weight decay factor.
 func (r torchAdafactor[T]) Prepare(_ int, k *Step) {
-	t := float64(k.T)
+	t := float64(k.count())
 	k.Coef = append(k.Coef[:0], Pow(t, r.decayRate), min(k.LR, 1/math.Sqrt(t)), 1-float64(k.LR*r.wd))
 }
 

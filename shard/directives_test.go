@@ -159,7 +159,7 @@ func TestOverridesThatCannotBeHonouredAreRefused(t *testing.T) {
 	for rule, lists := range map[string][][]float64{
 		"lion": {{-1, 0, 0.1}},
 		"sgd":  {{-2, 0, 0.5}},
-		"adam": {{-2, 0, 1}, {-1, 0, -1}, {-1, 0, math.NaN()}, {-1, 0, math.Inf(1)}, {-1, 1, 0}, {-1, 0.5, 0}, {-3, 0, 0}, {-1, 0}, {-1, 0, 0, 1}},
+		"adam": {{-2, 0, 1}, {-1, 0, -1}, {-1, 0, math.NaN()}, {-1, 0, math.Inf(1)}, {-1, 1, 0}, {-1, 0.5, 0}, {-3, 0, 0}, {-5, 0, math.NaN()}, {-7, 0, 0}, {-1, 0}, {-1, 0, 0, 1}},
 	} {
 		for _, list := range lists {
 			cfg := sgdJob(t, 1, 2)

@@ -11,6 +11,10 @@ const Ahead = "ahead"
 // each rank's number of steps.
 const Applied = "applied"
 
+// Missed is the name of the section that says how many updates some tensors of a chunk have missed, in pairs of a
+// tensor's index and that number. In a job's initial checkpoint it has an empty range, and applies to all chunks.
+const Missed = "missed"
+
 // Section is a named piece of a checkpoint. Parameters and element-wise optimizer state are keyed by their global
 // parameter range, never by shard, so that a checkpoint can be restored onto any number of shards. Exactly one of F32,
 // F64 and Raw is set.

@@ -18,11 +18,11 @@ type Override struct {
 }
 
 // overrideNames has the names for the codes −1, −2 and so on.
-var overrideNames = []string{"weight_decay", "momentum"}
+var overrideNames = []string{"weight_decay", "momentum", "clip_norm", "clip_value", "low", "high"}
 
 const overrideBytes = 3 * 8
 
-// With returns r followed by an override, whose name must be weight_decay or momentum.
+// With returns r followed by an override, whose name must be one of overrideNames.
 func (r Rates) With(o Override) Rates {
 	return r + RatesOf([]float64{-1 - float64(slices.Index(overrideNames, o.Name)), float64(o.Group), o.Value})
 }

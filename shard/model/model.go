@@ -72,6 +72,7 @@ type Model struct {
 	list       sums
 	rounded    rounded
 	previews   previews
+	counts     counts
 	shared     []float32
 	aggregates [][]float32 // by role index: the results of Preaggregate
 	nonFinite  int         // first parameter that the current update made non-finite, or −1
@@ -82,6 +83,7 @@ type scratch struct {
 	g       [optim.NumRoles][]float32
 	slots   [][]float32
 	scratch [][]float32
+	clamped []float32 // one span of parameters
 }
 
 // New allocates a model. It has no values before [Model.Start] or [Model.Restore].
@@ -92,6 +94,7 @@ func New(cfg Config) *Model {
 	}
 	m := &Model{cfg: cfg, Roles: RolesOf(spec), steps: make([]Step, cfg.Steps)}
 	m.state = newState(cfg.Layout, cfg.Chunks, spec, cfg.Versions, cfg.Alloc, cfg.AllocState)
+	m.counts.missed = map[int]uint64{}
 	m.agg = newCombiner(cfg.Agg.Spec(), cfg.Ranks, m.n)
 	for r := range m.work.g {
 		// The combined gradient of a span stays in the first-level cache, so that
@@ -107,6 +110,7 @@ func (m *Model) Start(initial []float32) {
 	m.initParams(m.cfg.Seed, initial)
 	m.initSlots(m.cfg.Seed, false)
 	m.agg.start()
+	clear(m.counts.missed)
 	m.startShared()
 }
 
@@ -140,7 +144,11 @@ func (m *Model) Has(v, newest uint64) bool { return m.vers.has(v, newest) }
 func (m *Model) Params(ci int, v uint64) []float32 { return m.vers.part(v, m.chunk(ci)) }
 
 // Slot returns optimizer state tensor i for chunk ci, or nil if that tensor does not have a value for every parameter.
+// In a job that counts by tensor, the index after the rule's slots gives the updates that each parameter has missed.
 func (m *Model) Slot(i, ci int) []float32 {
+	if i == len(m.slots) && m.cfg.CountsByTensor {
+		return m.missedOf(ci)
+	}
 	if i >= len(m.slots) || m.slots[i].data == nil || m.slots[i].at != nil {
 		return nil
 	}

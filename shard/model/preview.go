@@ -54,7 +54,7 @@ func (m *Model) beginPreviews(sc *Step) {
 	k := sc.K
 	k.Coef, k.Groups, k.Next = nil, nil, slices.Clone(k.Next) // The rule writes these.
 	k.Reduced = [][][]float64{{{0}}, nil}
-	p.scalars = Step{T: sc.T, Agg: sc.Agg, K: k, preaggregated: true}
+	p.scalars = Step{T: sc.T, Agg: sc.Agg, K: k, preaggregated: true, clamps: sc.clamps}
 	m.prepare(1, &p.scalars)
 }
 

@@ -25,6 +25,7 @@ type Restorer struct {
 func (m *Model) NewRestorer(v uint64, first bool) *Restorer {
 	m.initSlots(m.cfg.Seed, true)
 	m.agg.start()
+	clear(m.counts.missed)
 	if populate := m.vers.ring[v%uint64(len(m.vers.ring))].Populate; populate != nil {
 		populate()
 	}
@@ -49,6 +50,8 @@ func (r *Restorer) Add(p snapshot.Section) {
 		r.need[p.Name] -= m.fill(m.vers.of(r.v), p)
 	case p.Name == snapshot.Ahead || strings.HasPrefix(p.Name, "params+"):
 		r.addAhead(p)
+	case p.Name == snapshot.Missed:
+		m.restoreMissed(p)
 	case back > 0:
 		r.olderLeft[back] -= m.fill(m.vers.of(r.v-uint64(back)), p)
 	case p.Name == sharedSection && m.cfg.Shared:

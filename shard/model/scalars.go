@@ -16,6 +16,7 @@ type Step struct {
 
 	preaggregated bool              // The passes read the results of [Model.Preaggregate].
 	unusedBits    []byte            // see [Directives]
+	clamps        map[int]interval  // by tensor; see [optim.OverrideLow]
 	bundles       aggregate.Bundles // the weights in a job with bundles
 }
 
@@ -50,7 +51,7 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	k, phase := &sc.K, m.PhaseOf(t)
 	k.T, k.Phase, k.LR = m.cfg.Before+n, phase, m.cfg.LR(n)
 	k.Rates, sc.unusedBits = append(k.Rates[:0], d.Rates...), append(sc.unusedBits[:0], d.Unused...)
-	k.Overrides = append(k.Overrides[:0], d.Overrides...)
+	sc.setOverrides(d.Overrides)
 	if len(d.Rates) > 0 {
 		k.LR = d.Rates[0]
 	}

@@ -16,7 +16,9 @@ func (m *Model) AppendChunk(parts []snapshot.Section, ci int, v uint64) []snapsh
 	n := len(parts)
 	parts = m.ViewChunk(parts, ci, v)
 	for i := n; i < len(parts); i++ {
-		parts[i].F32 = append(snapshot.Floats(len(parts[i].F32))[:0], parts[i].F32...)
+		if x := parts[i].F32; x != nil {
+			parts[i].F32 = append(snapshot.Floats(len(x))[:0], x...)
+		}
 	}
 	return parts
 }
@@ -33,7 +35,7 @@ func (m *Model) ViewChunk(parts []snapshot.Section, ci int, v uint64) []snapshot
 	if m.cfg.Shared {
 		parts = append(parts, snapshot.Section{Name: sharedSection, Range: r, F32: m.Shared(ci)})
 	}
-	parts = m.viewSlots(parts, ci)
+	parts = m.appendMissed(m.viewSlots(parts, ci), ci)
 	for i, of := range m.agg.slots {
 		for rank, x := range of {
 			parts = append(parts, snapshot.Section{Name: m.agg.section(i, rank), Range: r, F32: x[r.Lo-m.lo : r.Hi-m.lo]})

@@ -40,7 +40,7 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 			sp.Sums = m.list.block
 			sp.Gathered = m.list.sliceGather(len(sp.W))
 			sp.Scratch = m.spanScratch(sp.At+t.Offset, len(sp.W))
-			m.cfg.Rule.Apply(n, &sc.K, sp)
+			m.cfg.Rule.Apply(n, m.scalarsOf(sc, n, b.Lo), sp)
 			m.list.keepGathered(pass, sp.At+t.Offset-b.Lo, len(sp.W))
 		})
 	}
@@ -93,9 +93,10 @@ func (m *Model) Reduce(sc *Step, n int, totals *optim.Totals) {
 // prepareTensors lets the update rule compute its per-tensor values for a pass, for each trainable tensor that the step
 // uses.
 func (m *Model) prepareTensors(pass int, sc *Step) {
+	m.counts.beginPass()
 	for i := range m.tens {
 		if ts := &m.tens[i]; ts.Info != nil && !ts.Info.Buffer && !sc.unused(i) {
-			optim.PrepareTensor(m.cfg.Rule, pass, &sc.K, ts)
+			optim.PrepareTensor(m.cfg.Rule, pass, m.scalarsOf(sc, pass, max(ts.Info.Offset, m.lo)), ts)
 		}
 	}
 }

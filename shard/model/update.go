@@ -14,6 +14,9 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 	m.nonFinite = -1
 	if sc.Agg.Idle {
 		m.stay(lo, hi, sc.T)
+		for ci := lo; ci < hi; ci++ {
+			m.countMissed(sc, ci)
+		}
 		return m.nonFinite
 	}
 	last := len(m.passes(sc.T)) - 1
@@ -35,6 +38,7 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 			m.updateChunk(m.next(ci, sc.T), in, sc, ci, nil)
 		}
 		m.shadowBuffers(ci, sc.T+1)
+		m.countMissed(sc, ci)
 	}
 	if m.cfg.Sums {
 		for i := range m.tens {
@@ -56,6 +60,7 @@ func (m *Model) next(ci int, t uint64) []float32 {
 func (m *Model) updateChunk(dst []float32, in Staged, sc *Step, ci int, adjust func(*optim.Span[float32])) {
 	last := len(m.passes(sc.T)) - 1
 	m.carry(dst, in, ci, sc)
+	m.counts.beginPass()
 	m.eachSpan(dst, in, ci, sc, true, func(_ int, b layout.Block, sp *optim.Span[float32]) {
 		if adjust != nil {
 			adjust(sp)
@@ -67,7 +72,7 @@ func (m *Model) updateChunk(dst []float32, in Staged, sc *Step, ci int, adjust f
 		if m.cfg.Sums {
 			sp.Scratch = m.spanScratch(sp.At+sp.Tensor.Info.Offset, len(sp.W))
 		}
-		m.cfg.Rule.Apply(last, &sc.K, sp)
+		m.cfg.Rule.Apply(last, m.scalarsOf(sc, last, b.Lo), sp)
 		m.checkSpan(sp)
 	})
 }
@@ -101,7 +106,7 @@ func (m *Model) eachSpan(dst []float32, in Staged, ci int, sc *Step, final bool,
 			continue // see carry
 		}
 		if named != nil { // parameters that no sparse contribution covers stay unchanged
-			copy(dst[b.Lo-first:b.Hi-first], src[b.Lo-first:b.Hi-first])
+			copy(dst[b.Lo-first:b.Hi-first], m.clamped(sc, b.Tensor, src[b.Lo-first:b.Hi-first]))
 		}
 		for lo := b.Lo; lo < b.Hi; {
 			hi := min(lo+optim.SpanLen, b.Hi)
@@ -121,7 +126,7 @@ func (m *Model) eachSpan(dst []float32, in Staged, ci int, sc *Step, final bool,
 				}
 			}
 			sp.Tensor, sp.At, sp.Block, sp.FirstRow = ts, lo-ts.Info.Offset, b, optim.FirstRow(ts.Info, b)
-			sp.W, sp.Out = src[lo-first:hi-first], dst[lo-first:hi-first]
+			sp.W, sp.Out = m.clamped(sc, b.Tensor, src[lo-first:hi-first]), dst[lo-first:hi-first]
 			w.slots = w.slots[:0]
 			for i := range m.slots {
 				w.slots = append(w.slots, m.span(i, b.Tensor, lo, hi))

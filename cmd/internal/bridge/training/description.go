@@ -41,6 +41,7 @@ type Description struct {
 	PEFT          *job.PEFTAdapter  `json:"peft_adapter"`  // becomes [job.Record.PEFT]
 	ScriptFolder  string            `json:"script_folder"` // becomes [job.Record.Folder]
 	LaunchRanks   int               `json:"launch_ranks"`  // becomes [job.Record.LaunchRanks]
+	loopCode
 }
 
 // ParseJob parses the parent's description of a job. Its errors have no line numbers, because the user wrote no file.

@@ -74,9 +74,12 @@ func (m Machines) Variable() string {
 // newRecord returns the record of a new job that a script has described.
 func (m Machines) newRecord(described *job.Spec, q *Description, warn func(string)) *job.Record {
 	plain := job.NewRecord(described, nil)
-	rec := plain
+	rec, spec := plain, described
 	if m.Count > 0 && !described.IsFederated() {
-		rec = job.NewRecord(m.withDefaults(*described, q, warn), nil)
+		spec = m.withDefaults(*described, q, warn)
+	}
+	if spec = q.withClipping(spec); spec != described {
+		rec = job.NewRecord(spec, nil)
 	}
 	if rec = plan.WithNodeIntervals(rec, q.NamesField); rec == plain {
 		return rec

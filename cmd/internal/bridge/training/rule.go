@@ -34,6 +34,7 @@ type ruleReply struct {
 	Phases  int    `json:"phases,omitempty"`  // the number of pull-push steps per optimizer update, such as 2 for SAM
 	Derives bool   `json:"derives,omitempty"` // The parent must send "derive" before each push; see [derivation].
 	Probes  bool   `json:"probes,omitempty"`  // See [optim.Spec.Probes].
+	Bounds  bool   `json:"bounds,omitempty"`  // A push may have [optim.OverrideClipNorm] and [optim.OverrideClipValue].
 }
 
 // ruleState is the part of [Session] for rules that need more than one gradient, and for two-player (min-max) games.
@@ -82,7 +83,7 @@ func (s *ruleState) serveRule(q *ruleRequest) error {
 	if err := checkRule(s.pipe.Spec, p.Rule, q); err != nil {
 		return err
 	}
-	s.rule = ruleReply{Rule: p.Rule.Name, Phases: len(p.Rule.Phases), Derives: derives(p.Rule), Probes: p.Rule.Probes}
+	s.rule = ruleReply{Rule: p.Rule.Name, Phases: len(p.Rule.Phases), Derives: derives(p.Rule), Probes: p.Rule.Probes, Bounds: takesBounds(p.Rule)}
 	s.copies = q.Copies && p.Rule.External
 	s.buffers, s.states = layout.Parts(p.Layout.Tensors, true), map[int][]byte{}
 	for _, t := range p.Layout.Tensors {

@@ -25,6 +25,7 @@ type stepper interface {
 	Revoke(ctx context.Context, rank int, why string) error
 	Report(ctx context.Context, step uint64, name string, x float64) error
 	Flush(context.Context) error
+	IsOverwritten(context.Context) (bool, error)
 	AwaitEnd(context.Context) (uint64, error)
 
 	LoadState(ctx context.Context, rank int, step uint64) ([]byte, error)

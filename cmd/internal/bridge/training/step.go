@@ -77,7 +77,7 @@ type gradient struct {
 	Rank     int    `json:"rank"`
 	Examples number `json:"examples"`
 	State    []byte `json:"state"`
-	// Rates replace the learning rates, and Overrides the weight decay or momentum of parameter groups, for this step.
+	// Rates replace the learning rates, and Overrides other settings of the update, for this step.
 	Rates     []float64        `json:"rates"`
 	Overrides []optim.Override `json:"overrides"`
 }
