@@ -19,7 +19,6 @@ class Idiom(NamedTuple):
     after_step: str = ""
     epoch_end: str = ""
     says: str = ""  # a message that every run must print, in place of torch's result
-    warns: str = ""  # a message that every run must print beside torch's result
     may_say: str = ""  # a message that excuses another result after a kill
 
 
@@ -57,10 +56,10 @@ TABLE = {
     "clipping": {
         "none": Idiom(),
         "of the mean": Idiom(optimizer="options['clip'] = 0.3", before_step="torch: nn.utils.clip_grad_norm_(trained, 0.3)"),
-        "of each rank": Idiom(after_backward="nn.utils.clip_grad_norm_(trained, 0.3)", warns="pass clip="),
-        "of values": Idiom(after_backward="nn.utils.clip_grad_value_(trained, 0.1)", warns="pass clip="),
+        "in the loop": Idiom(before_step="nn.utils.clip_grad_norm_(trained, 0.3)"),
+        "of values": Idiom(before_step="nn.utils.clip_grad_value_(trained, 0.1)"),
         "of weights": Idiom(optimizer="options['settings'] = {'optimizer': {'project': 'box -0.25 0.25'}}", after_step=CLAMP),
-        "of weights, undeclared": Idiom(after_step=CLAMP, says='"project": "box'),
+        "of weights, undeclared": Idiom(after_step=CLAMP),
     },
     "autocast": {"none": Idiom(), "off": Idiom(), "forward": Idiom(), "whole loop": Idiom()},
     "buffers": {
@@ -146,8 +145,7 @@ OF_TIMM = {
     "lion": Idiom(optimizer="from timm_optimizers import Lion; inner = [Lion(trained, lr=0.003, weight_decay=0.1)]"),
     "lamb": Idiom(optimizer="from timm_optimizers import Lamb; inner = [Lamb([{'params': trained[:2]}, {'params': trained[2:], 'weight_decay': 0}], lr=0.01)]"),
 }
-LATE_LAYER = Idiom(optimizer=SCHEDULED_OPTIMIZERS["adam"], after_backward="if version() < 10: model.head.weight.grad = None",
-                   says="head.weight gets its first gradient in this process at step 10")
+LATE_LAYER = Idiom(optimizer=SCHEDULED_OPTIMIZERS["adam"], after_backward="if version() < 10: model.head.weight.grad = None")
 
 # Loops that set rates by hand beside a scheduler. Like the tables below, they are not drawn, so that seeds keep their scripts.
 WARM_UP = f"if version() < 10: {RATE} = 0.005 * (version() + 1)"

@@ -1,6 +1,5 @@
 """Follows the advice in the package's messages, and checks that it helps. e2e/advice/testdata/listed.txt says which test has which."""
 
-import json
 import os
 import pathlib
 import re
@@ -195,17 +194,6 @@ class Models(Case):
         tributary.delete("shaped")
         model(torch.ones(2, 4))
         self.assertEqual(self.train(descend, model, job="shaped")[1].version, 4)
-
-    def test_clamp(self):
-        def clamped(model, opt, *_):
-            descend(model, opt)
-            for p in model.parameters():
-                p.data.clamp_(-0.1, 0.1)
-
-        with warnings() as lines:
-            self.train(clamped, network())
-        advised = json.loads(re.search(r"start a new job with settings=(\{.*\})", lines[0])[1])
-        self.assertLessEqual(flat(self.train(descend, network(), settings=advised)[0]).abs().max(), 0.1 + 1e-7)
 
     def test_long_schedule(self):
         with mock.patch("tributary.schedule.MOST", 5), self.refused("5 are the most: use a schedule of the job", ValueError):

@@ -307,11 +307,7 @@ class Case:
             assert all(text in calm.said for text in expected), f"want {expected} in: {calm.said}"
             return "message"
         advice = [line for line in calm.said.splitlines() if line.startswith("job '")]
-        warns = [idiom.warns for idiom in chosen if idiom.warns]
-        for text in warns:
-            assert calm.said.count(text) == idioms.RANKS, f"want {text} from each process: {calm.said}"
-            advice = [line for line in advice if text not in line]
-        alarms = [text for text in ("--drill", "pass clip=", "differs between the ranks") if text in killed.said and text not in warns]
+        alarms = [text for text in ("--drill", "changes the gradient", "differs between the ranks") if text in killed.said]
         assert not alarms, killed.said
         if (self.names["optimizer"], self.names["saving"]) == ("two optimizers", "checkpoint"):  # the state of mixed rules stays on the servers
             assert "state_dict() is without optimizer state" in advice.pop()

@@ -232,6 +232,33 @@ class OwnLoop(SameBits, Forked):
 
     @needs_transformers
     @long
+    def test_side_effects_are_those_of_a_plain_loop(self):
+        metric = type("Metric", (), {"__module__": "json", "add_batch": lambda m, x: m.rows.append(x), "compute": None})()
+        metric.rows = []
+
+        def script(_, **options):
+            def counts(batch):
+                nonlocal total
+                total += batch
+
+            def appends(batch):
+                seen.append(batch)
+                return len(seen)
+
+            def draws(_, noise=random.Random(1)):
+                return noise.random()
+
+            opt, total, seen, plain = finished(Network(), **options), 0, [], random.Random(1)
+            opt.map(counts, range(9))
+            opt.map(lambda batch: metric.add_batch(batch), range(9))
+            self.assertEqual((total, metric.rows), (36, list(range(9))))
+            self.assertEqual(opt.map(appends, range(9)), list(range(1, 10)))
+            self.assertEqual(opt.map(draws, range(9)), [plain.random() for _ in range(9)])
+
+        said = (self.fork(2, script) / "log").read_text()
+        for reason in "it changes total", "it reaches the metric metric", "it changes seen", "it draws from a generator of its own":
+            self.assertIn(f"not divided, because {reason}", said)
+
     def test_a_loader_of_accelerate(self):
         import accelerate
 
@@ -385,7 +412,7 @@ class Trainer(SameBits, Forked):
                 self.assertIn(reason, trainer._evaluations._divider._waits.advice)
             with self.assertLogs("tributary") as logs:
                 outcome(trainer, True, lambda net, i: setattr(net, "count", i + random.random()), hooks=True)
-            self.assertIn("changes model.count, and a divided one keeps only", logs.output[0])
+            self.assertIn("not divided, because it changes model.count", logs.output[0])
 
         self.fork(1, script)
 
@@ -427,8 +454,8 @@ class Trainer(SameBits, Forked):
 
         folder = self.fork(2, script)
         computed = collections.Counter((int(evaluation[0]), pid) for evaluation, pid, _ in lines(folder / "batches"))
-        self.assertEqual({seed for (seed, _), count in computed.items() if count >= BATCHES}, {1, 3, 5, 7})
-        self.assertIn("changes COUNT, and a divided one keeps only", (folder / "log").read_text())
+        self.assertEqual({seed for (seed, _), count in computed.items() if count >= BATCHES}, {1, 3, 5, 7, 9})
+        self.assertIn("not divided, because it changes COUNT", (folder / "log").read_text())
 
     def test_own_steps_are_divided_on_request(self):
         import transformers

@@ -14,6 +14,7 @@ from torch.optim import lr_scheduler
 import tributary
 from cluster import Cluster, long, until
 from own_optimizers import LARS, Averaged, GlobalScale, Layers, Lookahead, all_five, set_rates, train, train_plain, weights
+from tributary._base.state_marks import marks_of
 from tributary._wrap.updates import Updates
 
 STEPS = 12
@@ -269,7 +270,7 @@ class External(WithFaults):
     def test_wrapper_without_state_dict(self):
         model = Layers()
         opt = self.wrap(model, Lookahead(LARS(model.parameters())))
-        self.assertEqual(opt.state_dict()["missing"], "Lookahead has no state_dict()")
+        self.assertEqual(marks_of(opt.state_dict())["missing"], "Lookahead has no state_dict()")
         self.assertTrue(self.said("state_dict() lacks the state"))
 
     def test_buffers_and_sparse_gradients(self):

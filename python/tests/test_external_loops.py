@@ -222,22 +222,11 @@ class Loops(WithFaults):
         self.new_job()
         self.assertTrue(run(examples=0).isfinite().all())
 
-    def test_advice_for_a_loop_that_writes_to_parameters(self):
+    def test_hook_that_writes_to_parameters(self):
         def clamp(*_):
             for p in model.parameters():
                 p.data.clamp_(-0.1, 0.1)
 
-        def normalize(*_):
-            model.rare.weight.data.div_(model.rare.weight.norm())
-
-        for write in clamp, normalize:
-            self.new_job()
-            self.warnings.clear()
-            model = Layers()
-            train(model, [], self.wrap(model, LARS(model.parameters()), steps=2), before_step=write)
-            self.assertEqual(len(self.said("opt.register_step_post_hook")), 1, self.warnings)
-            self.assertEqual(self.said("project"), [])
-        self.new_job()
         model = Layers()
         opt = self.wrap(model, LARS(model.parameters()), steps=2)
         opt.register_step_post_hook(clamp)

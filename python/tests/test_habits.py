@@ -109,9 +109,10 @@ class Habits(unittest.TestCase):
         batches = iter(opt.loader(data, batch_size=16))
         self.turn(opt, model, *next(batches))
         before = flat(model).clone()
+        opt = self.optimizer(model, "late")  # as in a restarted script, which loads its own checkpoint
         model.load_state_dict(other)
         with self.assertLogs("tributary", logging.WARNING) as logs:
-            x, y = next(batches)
+            x, y = next(iter(opt.loader(data, batch_size=16)))
         self.assertIn("loaded into the model", logs.output[0])
         self.assertTrue(torch.equal(before, flat(model)))
         opt = self.optimizer(model, "too-late", steps=4)
@@ -131,7 +132,7 @@ class Habits(unittest.TestCase):
 
         for follows in (True, False):
             bounded = Bounded()
-            opt = self.optimizer(bounded, f"bounded-{int(follows)}", steps=2, ranks=2, recompute=follows)
+            opt = self.optimizer(bounded, f"bounded-{int(follows)}", steps=2, ranks=2, recompute=follows, allow="weight-write")
             while not opt.ended:
                 _ = follows and opt.unit
                 self.turn(opt, bounded, x, y)

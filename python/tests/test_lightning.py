@@ -133,14 +133,18 @@ class Lightning(Launch):
 
         self.assert_close(fit(Fused(), "external"), fit(Fused(), "servers"))
 
-    def test_own_clipping_gets_one_warning(self):
+    def test_own_clipping_clips_the_mean(self):
         class Clipping(lit.Module):
             def configure_gradient_clipping(self, *_, **__):
                 torch.nn.utils.clip_grad_norm_(self.parameters(), 0.01)
 
+        def fit(module, job, **options):
+            tributary.lightning.adopt(lit.trainer(self.dir / job, max_epochs=1, **options), job, ranks=2).fit(module)
+            return module
+
         with logged() as lines:
-            tributary.lightning.adopt(lit.trainer(self.dir, max_epochs=1), "clips", ranks=2).fit(Clipping())
-        self.assertEqual(["configure_gradient_clipping" in line for line in lines if "gradient" in line], [True])
+            self.assert_close(fit(Clipping(), "clips"), fit(lit.Module(), "declared", gradient_clip_val=0.01))
+        self.assertEqual([line for line in lines if "gradient" in line], [])
 
     def test_the_job_gets_the_loss_under_a_scaler(self):
         plugin = lit.pl.plugins.MixedPrecision("16-mixed", "cpu", torch.amp.GradScaler("cpu", init_scale=64.0))

@@ -28,23 +28,6 @@ class Changes(Jobs):
         self.train(self.wrap(model, steps=2), model, lambda: torch.save(model, file))
         self.assertNotIn(b"tributary", file.getvalue())
 
-    def test_written_parameters(self):
-        def one_value(model):  # which is not among the samples
-            model[0].weight.data[0, 1] += 1
-
-        def there_and_back(model):
-            for p in model.parameters():
-                p.data.add_(0.1).sub_(0.1)
-
-        for change, texts in ((lambda m: [p.data.clamp_(-0.1, 0.1) for p in m.parameters()], ['{"project": "box -0.1 0.1"}']),
-                              (lambda m: [p.clamp_(min=0) for p in m.parameters()], ['"box 0 HIGH"']),
-                              (lambda m: setattr(m[2].bias, "data", m[2].bias + 1), ["writes to the parameter 2.bias"]),
-                              (one_value, ["writes to the parameter 0.weight"]), (there_and_back, [])):
-            with self.subTest(texts), warnings() as lines:
-                model = nn.Sequential(nn.Linear(4, 600), nn.Tanh(), nn.Linear(600, 1))
-                self.train(self.wrap(model, len(str(texts)), steps=3, settings={"optimizer": {"clip": {"norm": 0.1}}}), model, lambda: change(model))
-                self.assert_warned(lines, *texts)
-
     def test_average_outside_of_the_model(self):
         model = network()
         average = torch.optim.swa_utils.AveragedModel(model)

@@ -17,7 +17,7 @@ import test_run
 import test_wrap
 import tributary
 from cluster import SOAK, Cluster, long
-from test_differential import Run
+from test_differential import TOLERANCE, Run
 from test_wrap import TORCH_1, Net, groups, of_class, train, train_plain
 from timm_optimizers import Lamb, Lion
 
@@ -177,7 +177,7 @@ class TwoProcesses(unittest.TestCase):
     def test_late_layer(self):
         case = self.case(more=idioms.LATE_LAYER)
         calm, killed = Run(case, "calm"), Run(case, "killed", ((0,), 9, "after"))
-        self.assertEqual(calm.said.count(idioms.LATE_LAYER.says), idioms.RANKS)
+        torch.testing.assert_close(calm.read("result"), [case.plain(calm.read("batch"))], atol=TOLERANCE, rtol=0)
         self.assertEqual(killed.read("result"), calm.read("result"))
 
     def test_drill(self):

@@ -1,4 +1,4 @@
-"""A job whose update the servers compute says which code of the script's optimizer it does not run."""
+"""The script's own code in an optimizer runs in the workers, or is refused."""
 
 import functools
 import types
@@ -9,7 +9,7 @@ import torch
 from torch import optim
 
 import tributary
-from own_optimizers import Layers, Lookahead, train
+from own_optimizers import Layers, Lookahead, train, train_plain, weights
 from test_external import HAS_HOOKS, WithJobs, nothing
 from tributary._checks.optimizers.own_code import OwnCode
 from tributary._wrap.torch_rules import translated_class
@@ -82,46 +82,64 @@ class Finds(unittest.TestCase):
             self.assertIsNone(own_code.find(result))
 
 
-class Warns(WithJobs):
+class Chooses(WithJobs):
     servers = 1
 
-    def test_once_and_keeps_the_rule(self):
-        for late in False, True:
-            self.new_job()
-            self.warnings.clear()
-            model = Layers()
-            optimizer = optim.SGD(model.parameters(), lr=0.1)
-            if not late:
-                optimizer.step = disguised(optimizer.step)
-            opt = self.wrap(model, optimizer, steps=4)
-            train(model, [], opt, 2, nothing)
-            self.assertEqual(len(self.warnings), not late)
-            optimizer.step = disguised(optimizer.step)
+    def replaced(self, model):
+        optimizer = optim.SGD(model.parameters(), lr=0.1)
+        optimizer.step = disguised(optimizer.step)
+        return optimizer
+
+    def test_own_code_runs_in_the_workers(self):
+        model = Layers()
+        self.assertEqual(self.wrap(model, self.replaced(model)).session.rule, "external")
+
+    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
+    def test_hook_on_the_result(self):
+        def shrink(optimizer, *_):
+            optimizer.param_groups[0]["params"][0].data.mul_(0.9)
+
+        model, twin = Layers(), Layers()
+        opt = tributary.wrap(model, optim.SGD(model.parameters(), lr=0.1), self.job, steps=4, ranks=2, nats=self.cluster.nats)
+        self.addCleanup(opt.close)
+        plain = optim.SGD(twin.parameters(), lr=0.1)
+        for optimizer in opt, plain:
+            optimizer.register_step_post_hook(shrink)
+        self.assertEqual(weights(train(model, [], opt, None, nothing)), weights(train_plain(twin, [plain], 4, before_step=nothing)))
+
+    def test_a_stored_job_keeps_its_rule(self):
+        model = Layers()
+        self.wrap(model, optim.SGD(model.parameters(), lr=0.1)).close()
+        self.assertEqual(self.wrap(model, self.replaced(model), allow="step-code").session.rule, "sgd")
+        with self.assertRaisesRegex(tributary.Refused, r'step\(\) of SGD is not run.*rule="external".*step-code'):
+            self.wrap(model, self.replaced(model))
+
+    def test_code_that_comes_later_is_refused(self):
+        model = Layers()
+        optimizer = optim.SGD(model.parameters(), lr=0.1)
+        opt = self.wrap(model, optimizer, steps=4)
+        train(model, [], opt, 2, nothing)
+        optimizer.step = disguised(optimizer.step)
+        with self.assertRaisesRegex(tributary.Refused, r'step\(\) of SGD is not run.*rule="external"'):
             train(model, [], opt, None, nothing)
-            self.assertEqual(opt.session.rule, "sgd")
-            self.assertEqual(len(self.warnings), 1)
-            self.assertRegex(self.warnings[0], r'step\(\) of SGD is not run.*rule="external"')
 
     def test_no_advice_of_a_rule_that_the_job_cannot_have(self):
         tables = torch.nn.Sequential(tributary.Embedding(4), torch.nn.Linear(4, 1))
         for model, rule, why in (tables, None, "embedding tables"), (Layers(), "sam", 'rule="sam"'):
             self.new_job()
-            self.warnings.clear()
-            optimizer = optim.SGD(model.parameters(), lr=0.1)
-            optimizer.step = disguised(optimizer.step)
-            self.wrap(model, optimizer, rule=rule).close()
-            self.assertEqual(len(self.said(f"as they must with {why}")), 1, self.warnings)
-            self.assertEqual(self.said("external"), [])
+            with self.assertRaisesRegex(tributary.Refused, f"as they must with {why}") as refused:
+                self.wrap(model, self.replaced(model), rule=rule)
+            self.assertNotIn("external", str(refused.exception))
 
     def test_wrapper_around_the_result(self):
         model = Layers()
         opt = self.wrap(model, optim.SGD(model.parameters(), lr=0.5), ranks=1)
         outer = Lookahead(opt)
-        while not opt.ended:
-            opt.zero_grad()
-            model(*opt.unit).backward()
-            outer.step()
-        self.assertTrue(self.said("pass the wrapper to wrap()"), self.warnings)
+        with self.assertRaisesRegex(tributary.Refused, r"pass the wrapper to wrap\(\)"):
+            while not opt.ended:
+                opt.zero_grad()
+                model(*opt.unit).backward()
+                outer.step()
 
     def test_wrapper_that_changes_gradients(self):
         model = Layers()

@@ -250,7 +250,7 @@ def halve(model):
 
 class Gradients(Loops):
     def hears(self, job, change, scaler=None, model=None, ranks=2):
-        """Returns how many lines name clip= in a loop that accumulates two passes."""
+        """Returns how many lines name a changed gradient in a loop that accumulates two passes."""
         model = model or network()
         opt = self.wrap(model, job, steps=2, ranks=ranks)
         with warnings() as lines:
@@ -261,15 +261,15 @@ class Gradients(Loops):
                 scaler and scaler.unscale_(opt)
                 change(model)
                 (scaler.step(opt), scaler.update()) if scaler else opt.step()
-        return sum("pass clip=" in line for line in lines)
+        return sum("changes the gradient" in line for line in lines)
 
     def test_changes(self):
-        self.assertEqual([self.hears(i, change) for i, change in enumerate((flat, clip, halve))], [0, 1, 1])
-        self.assertEqual(self.hears("alone", clip, ranks=1), 0)
+        self.assertEqual([self.hears(i, change) for i, change in enumerate((flat, clip, halve))], [0, 0, 1])
+        self.assertEqual(self.hears("alone", halve, ranks=1), 0)
 
     @unittest.skipUnless(hasattr(torch.amp, "GradScaler"), "NOT RUN: this torch has no scaler for the CPU")
     def test_changes_beside_a_scaler(self):
-        self.assertEqual([self.hears(i, change, torch.amp.GradScaler("cpu", 1000.0)) for i, change in enumerate((flat, clip, halve))], [0, 1, 1])
+        self.assertEqual([self.hears(i, change, torch.amp.GradScaler("cpu", 1000.0)) for i, change in enumerate((flat, clip, halve))], [0, 0, 1])
 
     @unittest.skipUnless(hasattr(torch.amp, "GradScaler"), "NOT RUN: this torch has no scaler for the CPU")
     def test_a_rank_that_is_always_dropped(self):

@@ -306,16 +306,15 @@ class Mistakes(Workers):
 
         twin = shard(llama())
         for job, change, pattern in (("writes", second(lambda w: w.mul_(2)), "writes to the parameter lm_head.weight"),
-                                     ("clamps", second(lambda w: w.clamp_(-0.01, 0.01)), "box -0.01 0.01"),
                                      ("copies", average, "changes a copy of the model")):
             model = shard(llama())
             opt = self.wrap(model, job, steps=10 if job == "copies" else 2)
-            with self.assertLogs("tributary") as logs:
+            with self.assertLogs("tributary") if job == "copies" else self.assertRaises(tributary.Refused) as found:
                 for x in opt.loader(TOKENS, 2, seed=0):
                     descend(model, opt, x)
                     with torch.no_grad():
                         change(model)
-            self.assertRegex("\n".join(logs.output), pattern)
+            self.assertRegex("\n".join(found.output) if job == "copies" else str(found.exception), pattern)
 
         opt = self.wrap(model, "loads", recompute=False)
         model.load_state_dict(shard(llama(seed=3)).state_dict())

@@ -1,12 +1,13 @@
 """The optimizer state that the servers hold, in the form that torch's optimizers save."""
 
 import copy
-from typing import Any, Sequence
+from typing import Any, Iterable, Sequence
 
 import numpy as np
 import torch
 
 from ._base.deferred import Deferred
+from ._base.state_marks import is_missing, marks_of, with_marks
 from ._loop.sharded import wholes
 from .errors import TributaryError
 from .model import deferred_value, is_sharded, real
@@ -15,11 +16,11 @@ from .model import deferred_value, is_sharded, real
 TORCH = {"m": "exp_avg", "v": "exp_avg_sq", "vm": "max_exp_avg_sq", "u": "momentum_buffer"}
 
 
-def entries(slots: dict[str, Sequence[torch.Tensor]], tensors: Sequence[torch.Tensor], updates: int) -> dict[int, dict]:
+def entries(slots: dict[str, Sequence[torch.Tensor]], tensors: Sequence[torch.Tensor], updates: Sequence[int]) -> dict[int, dict]:
     """The state of each tensor, by its id. slots have a float32 tensor for each. It is on the CPU, and whole for a sharded tensor."""
     out = {}
     for i, t in enumerate(tensors):
-        own = {"step": torch.tensor(float(updates))}
+        own = {"step": torch.tensor(float(updates[i]))}
         for name, values in slots.items():
             dtype = t.dtype if t.is_complex() else torch.float32
             x = torch.empty(t.shape, dtype=dtype, device="cpu") if is_sharded(t) else torch.empty_like(t.detach(), dtype=dtype, device="cpu")
@@ -43,10 +44,12 @@ def with_server_state(o: Any, out: dict) -> dict:
         for name in o.session.slots:
             arrays, updates = o.session.slot(name)
             values[name] = [torch.from_numpy(x.copy()) for x, trained in zip(arrays.values(), o._loop.tensors.trained) if trained]
+        missed = o.session._missed()
     except TributaryError as e:  # trainers save now and then, and must not end by it
         o._warn("job %r: state_dict() is without optimizer state, which stays on the servers: %s", o.job, e)
-        return {**out, "missing": str(e)}
-    of = entries(values, o._loop.tensors.parameters, o.session.before + updates)
+        return with_marks(out, missing=str(e))
+    names = [name for (name, _), trained in zip(o.session._tensors, o._loop.tensors.trained) if trained]
+    of = entries(values, o._loop.tensors.parameters, [o.session.before + updates - missed.get(name, 0) for name in names])
     out["state"] = {i: of[id(p)] for i, p in enumerate(p for g in o.param_groups for p in g["params"]) if id(p) in of}
     return out
 
@@ -61,19 +64,21 @@ class Given:
             entries = state["state"]
         except (KeyError, TypeError):
             raise ValueError("state= wants what the state_dict() of an optimizer returned") from None
-        if "missing" in state:
-            raise ValueError(f"state= was saved without optimizer state: {state['missing']}")
+        if is_missing(state):
+            raise ValueError(f"state= was saved without optimizer state: {marks_of(state)['missing']}")
         ours = [p for g in groups for p in g["params"]]
         if sizes != [len(g["params"]) for g in groups]:
             ours = list(model.parameters())  # as torch's optimizers are mostly made
         if len(ours) != len(numbers):
             raise ValueError(f"state= is that of {len(numbers)} parameters, and the model has {len(ours)}")
         self.of = {names[id(p)]: entries[i] for p, i in zip(ours, numbers) if id(p) in names and i in entries}
-        made = {int(e["step"]) for e in self.of.values() if e.get("step") is not None}
-        if len(made) > 1:
-            raise ValueError(f"state= has parameters after {min(made)} and after {max(made)} updates: a job counts them together")
+        self._steps = {name: int(e["step"]) for name, e in self.of.items() if e.get("step") is not None}
         # SGD of torch does not count; any number but 0 says that its momentum has begun.
-        self.updates = made.pop() if made else int(any(x is not None for e in self.of.values() for x in e.values()))
+        self.updates = max(self._steps.values(), default=int(any(x is not None for e in self.of.values() for x in e.values())))
+
+    def counts(self, names: Iterable[str]) -> dict[str, int]:
+        """Returns the updates of each tensor that has a count, and 0 for those without any state."""
+        return {**{name: 0 for name in names if self.of and name not in self.of}, **self._steps}
 
     def gathered(self, site: Any) -> "Given":
         """Returns a copy that has whole tensors in the first process of the site."""

@@ -42,7 +42,7 @@ def further_entries(d, run):
     if d.kind != "reads":
         return d.place in ("rng_state.pth", "rng_state_N.pth")
     in_optimizer = d.place == "optimizer.pt" or d.field[0] == "optimizer_states"
-    return in_optimizer and (d.field[-1] in ("job", "job_step", "saved_by") or d.want is None and d.field[-1] in ("step", "initial_lr"))
+    return in_optimizer and (d.field[-1] == "tributary" or d.want is None and d.field[-1] in ("step", "initial_lr"))
 
 
 def whole_validation(d, run):
@@ -183,7 +183,7 @@ def lost_optimizer_state(d, run):
     if not run.failure or run.failure.how != "rollback" or "state_dict() is without optimizer state" not in run.log:
         return False
     is_last = d.path.endswith(f"checkpoint-{run.trace_of(True)[-1].step}/optimizer.pt")
-    return is_last and "a callback ends the training" in run.log and (d.field == ("missing",) or d.kind == "reads" and d.got is None)
+    return is_last and "a callback ends the training" in run.log and d.kind == "reads" and d.got is None
 
 
 ROWS = [

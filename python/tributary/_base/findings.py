@@ -7,6 +7,19 @@ from ..errors import Invalid, Refused
 # By name, what the script does, and what happens if it allows that. The Python reference prints this table.
 FINDINGS = {
     "evaluated-weights": ("`step()` follows `opt.eval()` without `opt.train()`.", "The gradient counts as it is."),
+    "different-writes": (
+        "Ranks or processes write different values to a parameter.",
+        "The write of the lowest rank counts.",
+    ),
+    "rank-clipping": (
+        "The job cannot apply a call of `clip_grad_norm_` or `clip_grad_value_` to the mean gradient.",
+        "All such calls clip each rank's gradient.",
+    ),
+    "step-code": (
+        "The optimizer has a step hook or a replaced `step`, and the servers compute its update.",
+        "`wrap` leaves the update to the servers. Hooks on its result run for each rank, and other code does not run.",
+    ),
+    "weight-write": ("The loop writes to a parameter, and the servers cannot repeat that.", "The write is dropped."),
     "unfrozen": ("A parameter that was frozen at `wrap` gets a gradient.", "The parameter is not trained."),
 }
 

@@ -118,7 +118,7 @@ class Divider:
         if not evaluation.needs:
             work.undo()
             return None
-        self._report(sharing, work, evaluation.asked)
+        self._report(sharing, evaluation.asked)
         return work.replay(encoded)
 
     def _count(self, call: str) -> int:
@@ -132,12 +132,7 @@ class Divider:
         if self._due.leads:
             log.warning("job %r: evaluated %d of %d batches", self._job, done, count)
 
-    def _report(self, sharing: Sharing, work: Work, asked: bool) -> None:
-        if work.dropped:
-            self._say(
-                f"an evaluation changes {work.dropped}, and a divided one keeps only the change of its first batch: "
-                "if you need the others, append them to a list, or do not divide it"
-            )
+    def _report(self, sharing: Sharing, asked: bool) -> None:
         if not sharing.caller.was_helped:
             self.explain(self._why_alone(sharing), asked and (sharing.caller.has_rivals or not self._board.is_open))
         elif self._waits is not None:

@@ -1,7 +1,6 @@
 """Notices that code draws random numbers, and undoes that."""
 
 import collections
-import functools
 import random
 import types
 from typing import Any, Iterator, Sequence
@@ -9,9 +8,9 @@ from typing import Any, Iterator, Sequence
 import numpy as np
 import torch
 
-from .._base.inspection import attributes_of, operands_in
-from .._base.script_files import is_library, is_pythons
+from .._base.inspection import attributes_of
 from ..seeds import seed_all
+from .reach import CALLABLES, Reach, value_of
 
 GENERATORS = (torch.Generator, random.Random, np.random.RandomState, np.random.Generator)
 GLOBAL = (torch.default_generator, getattr(random.random, "__self__"), getattr(np.random.rand, "__self__"))
@@ -76,20 +75,16 @@ def has_drawn_since_seeding() -> bool:
     return states.have_changed()
 
 
-def _held_by(x: Any) -> Iterator[Any]:
-    """Yields the objects that an object holds, or that the code of a script's function names."""
+def _held_by(x: Any, reach: Reach) -> Iterator[Any]:
+    """Yields the objects that an object holds. `Reach` says which ones code holds."""
     kind = type(x)
     if issubclass(kind, (list, tuple, dict)):
         if len(x) <= LONGEST:
             yield from list(dict.values(x) if isinstance(x, dict) else x)  # Other threads may change it.
-    elif kind is functools.partial:
-        yield from (x.func, x.args, x.keywords)
-    elif kind is types.MethodType:
-        yield from (x.__func__, x.__self__)
-    elif kind is types.FunctionType:
-        yield from x.__closure__ or ()
-        if not is_library(x.__module__ or "") and not is_pythons(x.__code__.co_filename):
-            yield from map(x.__globals__.get, sorted(operands_in(x.__code__, "LOAD_GLOBAL")))
+    elif issubclass(kind, CALLABLES):
+        yield from map(value_of, reach.of(x).values())
+        if kind is types.FunctionType:  # A library's closures count too.
+            yield from x.__closure__ or ()
     elif kind is types.CellType:
         try:
             yield x.cell_contents
@@ -97,16 +92,18 @@ def _held_by(x: Any) -> Iterator[Any]:
             pass
     elif not issubclass(kind, (type, types.ModuleType, torch.Tensor)) and kind.__module__ != "logging":
         yield from list(attributes_of(x).values())
+        yield from map(value_of, reach.of(x).values())
         yield from (getattr(kind, name, None) for name in METHODS)
 
 
 def _reachable(roots: Sequence[Any]) -> list[Any]:
     found = list(roots)
+    reach = Reach()
     seen = set(map(id, (*found, *GLOBAL)))
     for x in found:
         if len(found) > SEARCHED:
             break
-        for held in _held_by(x):
+        for held in _held_by(x, reach):
             kind = type(held)
             if kind in HOLD_NOTHING or kind in OFTEN_EMPTY and not held:
                 continue

@@ -181,6 +181,7 @@ class _Search:
         self.data_tensors: list[tuple[Path, torch.Tensor]] = []
         self.modules: list[torch.nn.Module] = []
         self.loose: list[torch.Tensor] = []
+        self.metrics: list[Path] = []
         self._reach = Reach()
         self._seen = set(map(id, ignored))
         self._attributes: collections.deque = collections.deque(((name,), x) for name, x in roots.items())
@@ -215,6 +216,8 @@ class _Search:
             self._add_code(path, x)
         elif len(path) == 1 or _holds_state(kind):
             self._add_contents(path, attributes_of(x))
+        elif hasattr(kind, "compute") and (hasattr(kind, "add_batch") or hasattr(kind, "update")):
+            self.metrics.append(path)
 
     def _add_tensor(self, path: Path, t: torch.Tensor) -> None:
         is_data = self._in_data or CODE in path and t.numel() > DATA_NUMBERS
@@ -243,12 +246,14 @@ class Snapshot:
     Attributes:
         modules: The torch modules among them.
         loose: The tensors that only the script's code reaches, except for buffers.
+        metrics: The paths of libraries' metrics, whose changes cannot be watched.
     """
 
     def __init__(self, roots: dict[str, Any], ignored: Iterable[object] = ()) -> None:
         found = _Search(roots, ignored)
         self.modules = found.modules
         self.loose = found.loose
+        self.metrics = found.metrics
         self._containers = _Containers(found.containers)
         self._variables = list(found.variables.values())
         self._tensors = _Tensors(found.tensors)

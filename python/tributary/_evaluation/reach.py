@@ -114,9 +114,9 @@ class Reach:
             found[name] = _Global(function.__globals__, name)
         for name, cell in zip(code.co_freevars, function.__closure__ or ()):
             found[name] = Variable(cell, "cell_contents")
-        return {**found, **dict(self._in_modules(list(map(value_of, found.values())), words_in(code)))}
+        return {**found, **dict(self.in_modules(list(map(value_of, found.values())), words_in(code)))}
 
-    def _in_modules(self, values: list, words: set[str]) -> Iterator[tuple[str, Variable]]:
+    def in_modules(self, values: list, words: set[str]) -> Iterator[tuple[str, Variable]]:
         """Yields the globals with some names, of the script's modules among `values` and of the modules in those."""
         seen: set[int] = set()
         for x in values:

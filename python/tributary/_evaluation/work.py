@@ -65,7 +65,6 @@ class Work:
 
     Attributes:
         count: The number of batches.
-        dropped: An attribute of the model, or a variable, whose changes were undone.
     """
 
     @_inspecting()
@@ -76,7 +75,6 @@ class Work:
         if not evaluation.asked and (hook := forward_hook_of_script(evaluation.model)):
             raise Undivided(f"it runs the forward hook {hook}: {ASK}")
         self.count = 0
-        self.dropped = ""
         self._weights = _weights_of(evaluation.model)
         self._autocast = AutocastWatch()
         self._generators = generators({t.device for t in self._weights})
@@ -90,6 +88,9 @@ class Work:
         }
         self._ignored = (*evaluation.ignored, loader.dataset)
         self._initial = self._settled = Snapshot(self._roots, self._ignored)
+        if evaluation.owner is None and self._initial.metrics:
+            name = name_of(self._initial.metrics[0])
+            raise Undivided(f"it reaches the metric {name}: return the predictions, and add them afterwards")
         self._of_model = OwnGenerators()
         self._reader = reader.kept.get(loader) or reader.Reader(loader)
 
@@ -151,19 +152,15 @@ class Work:
 
     def _take_effects(self, batch: int) -> Appended:
         asked = self._evaluation.asked
-        appended = self._settled.take_appended(new_lists=batch > 0) if asked else []
+        collects = asked and self._evaluation.owner is not None  # A trainer's steps append their metrics to lists.
+        appended = self._settled.take_appended(new_lists=batch > 0) if collects else []
         if asked and batch == 0:
             self._settled = Snapshot(self._roots, self._ignored)
             return appended
-        changes = self._settled.changes()
-        for path in changes:
-            if path[0] == "self" and CODE not in path or "_buffers" in path:
+        for path in self._settled.changes():
+            if path[0] == "self" and CODE not in path or "_buffers" in path or collects:
                 raise Undivided(f"it changes {name_of(path)}: use eval() mode, and collect values in a list instead")
-            if not asked:
-                raise Undivided(f"it changes {name_of(path)}: {ASK}")
-        if changes:
-            self.dropped = name_of(changes[0])
-            self._settled.restore()
+            raise Undivided(f"it changes {name_of(path)}: {'return the values instead' if asked else ASK}")
         return appended
 
     def undo(self) -> None:

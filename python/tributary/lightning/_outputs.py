@@ -8,6 +8,7 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.state_marks import is_missing
 from .._evaluation.effects import replacing
 from .._frameworks.best_place import BestPlace
 from .._frameworks.csv_logs import is_csv, open_without_deleting
@@ -141,7 +142,7 @@ class Outputs:
         for path in {path for path, at in self._files if at == step and os.path.isfile(path)}:
             with contextlib.suppress(Exception):  # The file may be torn, or have only weights.
                 saved = torch.load(path, map_location="cpu", weights_only=False)  # As Lightning reads it.
-                if saved["global_step"] == step and "missing" not in saved["optimizer_states"][0]:
+                if saved["global_step"] == step and not is_missing(saved["optimizer_states"][0]):
                     return dict(saved["optimizer_states"][0])
         return None
 

@@ -1,12 +1,11 @@
 """Notices what a training loop does to the model's tensors outside of the optimizer.
 
-Before each push it compares 64 values of each tensor, and after 2, 4, 8, … pushes all trained values. A clamp, another
-write to a parameter, and a change of a frozen parameter or of a copy of the model each get a warning with the remedy.
-Tensors that are sparse or of a subclass are not watched. The job follows a reassigned buffer by its name.
+Before each push it compares 64 values of each tensor. A change of a frozen parameter or of a copy of the model gets a
+warning with the remedy. Weights that are loaded before the process's first step() do not replace the job's; `Writes`
+deals with later ones. Tensors that are sparse or of a subclass are not watched.
 """
 
 import weakref
-from typing import Optional
 
 import torch
 
@@ -25,40 +24,11 @@ COPIES_FROM = 8
 COPIES_UNTIL = 256
 
 STORE = "to keep it in the job, pass its module as store="
-WRAPPER = "if a wrapper of the optimizer does that, such as Lookahead, pass the wrapper to wrap()"
 
 # The models that followers update, and fill again after a restart.
 followed: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()
 # The tensors of all optimizers of this process.
 _in_jobs: "weakref.WeakSet[ModelTensors]" = weakref.WeakSet()
-
-
-def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
-    """Returns the lower and upper bound if a parameter has the job's values after a clamp.
-
-    A bound that changed nothing is empty.
-    """
-    p = p.detach()
-    x = x.to(p.device, p.dtype)
-    least = p.min()
-    most = p.max()
-    if not torch.equal(p, x.clamp(least, most)):
-        return None
-    if p.numel() == 1:  # any change of it looks like a clamp
-        return ["", ""]
-    return [f"{float(least):g}" if least > x.min() else "", f"{float(most):g}" if most < x.max() else ""]
-
-
-def _box(tensors: ModelTensors) -> Optional[str]:
-    """Returns the value of `project` if the parameters are the job's values after a clamp."""
-    low = "LOW"
-    high = "HIGH"
-    for bounds in sum(tensors.compare(guarded(_bounds)), []):
-        if bounds is None:
-            return None
-        low = bounds[0] or low
-        high = bounds[1] or high
-    return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
 
 
 class Changes(UnguardedCheck):
@@ -79,7 +49,7 @@ class Changes(UnguardedCheck):
 
     def beginning(self, late: bool) -> None:
         # A group checks when its processes are together. DiLoCo has changed the parameters by then.
-        if self._site.size == 1 or not self._member.kind.checks_changes:
+        if self._site.size == 1 and not self._tensors.stepped or not self._member.kind.checks_changes:
             self._undo_load(late)
 
     @torch.no_grad()
@@ -89,89 +59,34 @@ class Changes(UnguardedCheck):
         `late` says that the model has run, and may have changed some of them itself.
         """
         written = self._tensors.parameters_written()
+        is_first = self._due.step == 0 and not self._member.pushed
         loaded = any(written) and (not late or (all(written) and not self._renormalizes))
         if not self._site.any(loaded) or all(map(all, self._tensors.compare(near))):
             return
-        box = _box(self._tensors)
-        if self._due.step == 0 and not self._member.pushed and not (box and late):
+        if is_first:
             self._due.begun = None  # A notebook's cell that is run again gets the error again.
             raise TributaryError(
                 f"job {self._member.job!r} began with the values that the model had when the optimizer was made, "
                 "and they were changed since: load weights first, then make the optimizer, "
                 "with another job name or after tributary.delete(job)"
             )
-        if not box:
-            self._member.warn(
-                "job %r: the parameters are the servers', "
-                "and what was loaded into the model or changed there since the last step is dropped; %s",
-                self._member.job,
-                WRAPPER,
-            )
-        elif self._due.step or late:
-            self._warn_of_clamp(box)
+        self._member.warn(
+            "job %r: the parameters are the job's, and what was loaded into the model is dropped", self._member.job
+        )
         if self._site.size == 1:
             self._tensors.restore()
-
-    def _warn_of_clamp(self, box: str) -> None:
-        self._tensors.trained_samples = Samples({})
-        if self._member.rule == "external":
-            self._advise_hook("the loop clamps the parameters")
-            return
-        self._member.warn(
-            "job %r: the loop clamps the parameters, which does not change them on the servers: "
-            "for that, start a new job "
-            'with settings={"optimizer": {"project": "%s"}}',
-            self._member.job,
-            box,
-        )
-
-    def _advise_hook(self, change: str) -> None:
-        """Warns of a change in a job whose workers run the optimizer. Such a job refuses optimizer.project."""
-        self._member.warn(
-            "job %r: %s, and the next update drops that: "
-            "make the change in a function that you pass to opt.register_step_post_hook; %s",
-            self._member.job,
-            change,
-            WRAPPER,
-        )
 
     @torch.no_grad()
     def sending(self) -> None:
         """Warns of changes that the push does not carry."""
-        if self._site.size > 1 and self._member.kind.checks_changes:
+        if self._site.size > 1 and self._member.kind.checks_changes and not self._tensors.stepped:
             self._undo_load(late=True)
         self._tensors.find_buffers()
         self._checks += 1
-        if self._tensors.trained_samples.tensors:
-            self._check_trained()
         if self._tensors.local_samples.tensors:
             self._check_local()
         if COPIES_FROM <= self._checks <= COPIES_UNTIL and self._member.kind.checks_changes:
             self._check_copies()
-
-    def _check_trained(self) -> None:
-        changed = self._tensors.trained_samples.changed(exact=False)
-        thorough = self._checks > 1 and not self._checks & (self._checks - 1)  # samples can miss a change of few values
-        if not thorough and not self._site.any(bool(changed)):
-            return
-        found = self._tensors.compare(guarded(lambda p, x: can_sample(p) and differs(p, x, exact=False)))
-        changed = [name for name, results in zip(self._tensors.named_parameters, found) if any(results)]
-        box = changed and _box(self._tensors)
-        if box:
-            self._warn_of_clamp(box)
-        elif changed and self._member.rule == "external":
-            self._tensors.trained_samples = Samples({})
-            self._advise_hook(f"the loop or the model writes to the parameter {changed[0]}")
-        elif changed:
-            self._tensors.trained_samples = Samples({})
-            self._member.warn(
-                "job %r: the loop or the model writes to the parameter %s, "
-                "and the next update from the servers drops that: compute the changed weight in forward(), "
-                "as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project; %s",
-                self._member.job,
-                changed[0],
-                WRAPPER,
-            )
 
     @guarded
     def _check_local(self) -> None:

@@ -1,6 +1,6 @@
 """The events of a training loop that a check can observe."""
 
-from typing import Callable, NamedTuple, Optional, Sequence, SupportsFloat
+from typing import Callable, NamedTuple, Optional, SupportsFloat
 
 import torch
 
@@ -32,9 +32,6 @@ class Check:
 
     def epochs_planned(self, epoch_of: Callable[[int], int]) -> None:
         """A trainer, which does not use `Optimizer.epochs`, has joined. `epoch_of` returns the epoch of a step."""
-
-    def clipping_reported(self) -> None:
-        """A trainer has warned that the user's code clips the gradients of each rank."""
 
     def assigned(self, work: Assignment) -> None:
         """An assignment has arrived, and the model does not have its values yet."""
@@ -71,9 +68,6 @@ class Check:
 
     def sending(self) -> None:
         """The unit is about to leave, since no process of the group has stopped the job."""
-
-    def written(self, unused: Sequence[int]) -> None:
-        """The worker has gradients for all tensors except those with the indexes `unused`."""
 
     def left(self, loads: bool, closing: bool) -> None:
         """The script leaves a job that goes on. `loads` is `Loop.loads`, and `closing` says that it calls close()."""

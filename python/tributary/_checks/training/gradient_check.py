@@ -37,7 +37,8 @@ class GradientCheck(Check):
 
     def __init__(self, member: Member, parameters: Named) -> None:
         self._member = member
-        self._parameters = parameters if member.ranks > 1 and member.kind.runs_backward else {}
+        is_watched = member.ranks > 1 and member.kind.runs_backward and not member.refuse.allows("rank-clipping")
+        self._parameters = parameters if is_watched else {}
         self._units = 0
         self._reached: dict[str, Optional[_Stamp]] = {}  # the gradients as the running backward pass found them
         self._left: dict[str, tuple[Optional[_Stamp], torch.Tensor]] = {}  # stamps and norms after the last pass
@@ -63,9 +64,6 @@ class GradientCheck(Check):
             if grad is not None:
                 self._left[name] = _stamp(grad), _norm(grad)
 
-    def clipping_reported(self) -> None:
-        self.close()
-
     def computed(self, follows: bool) -> None:
         if not self._hooks:
             return
@@ -78,7 +76,7 @@ class GradientCheck(Check):
         if changed:
             self._member.warn(
                 "job %r: the loop changes the gradient of %s after backward(), which acts on each rank's gradient and "
-                "not on their mean as under DDP: to clip the mean, pass clip= in place of clip_grad_norm_; if a "
+                "not on their mean as under DDP: unless it is a mask or a fixed factor, use a step pre-hook; if a "
                 "wrapper of the optimizer does that, such as LARC, pass the wrapper to wrap()",
                 self._member.job,
                 changed,

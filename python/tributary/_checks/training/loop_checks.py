@@ -19,7 +19,6 @@ from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
 from .habits import EvaluatedWeights, Habits, UnseededUnits
 from .integers import ConstantBase, LargeIntegers
-from .late import LateGradients
 from .mixing import Mixing
 from .outsiders import Outsiders
 from .overflows import Overflows
@@ -62,7 +61,6 @@ class LoopChecks(Check):
             OtherWorkers(member, notes),
             _made(Mixing, member, tensors, description.options["settings"]),
             _made(Outsiders, member, tensors.all),
-            _made(LateGradients, member, description, tensors.all),
             self.recipe,
             self.waits,
         ]

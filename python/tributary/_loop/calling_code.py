@@ -1,0 +1,63 @@
+"""Finds the code that the script may run after its present call of this package."""
+
+import inspect
+import types
+from typing import Any, Iterator
+
+from .._base.inspection import attributes_of, words_in
+from .._evaluation.reach import CALLABLES, Reach, value_of
+
+SEARCHED = 5000  # functions, classes and other objects, the nearest first
+
+
+def _frames(reach: Reach) -> Iterator[types.FrameType]:
+    """Yields the user's frames on the stack, beginning with the one that has called this package."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        if reach.is_users(frame.f_globals.get("__name__")):
+            yield frame
+        frame = frame.f_back
+
+
+def words_of_caller() -> set[str]:
+    """Returns the names that the function or script uses which has called this package."""
+    frame = next(_frames(Reach()), None)
+    return set() if frame is None else words_in(frame.f_code)
+
+
+def words_reached(*roots: Any) -> set[str]:
+    """Returns the names in the user's code that the frames on the stack, or some objects, can reach.
+
+    It reads no local variable, because that would keep the values alive before Python 3.13.
+    """
+    reach = Reach()
+    words: set[str] = set()
+    found = list(roots)
+    for frame in _frames(reach):
+        own = words_in(frame.f_code)
+        words |= own
+        names = dict(frame.f_globals)
+        named = [names[name] for name in own & names.keys()]
+        found += [*named, *(variable.value for _, variable in reach.in_modules(list(named), own))]
+        found += [x for x in names.values() if issubclass(type(x), type) and _has_method(x, frame.f_code)]
+    seen = {id(x): x for x in found}
+    for x in found:
+        if type(x) is types.FunctionType and reach.is_users(x.__globals__.get("__name__")):
+            words |= words_in(x.__code__)
+        for held in _held_by(x, reach) if len(found) < SEARCHED else ():
+            if id(held) not in seen:
+                seen[id(held)] = held
+                found.append(held)
+    return words
+
+
+def _has_method(kind: type, code: types.CodeType) -> bool:
+    return any(type(f) is types.FunctionType and f.__code__ is code for f in list(vars(kind).values()))
+
+
+def _held_by(x: Any, reach: Reach) -> list[Any]:
+    """Returns what may lead to code: all that `Reach` finds, and the items of containers that are code themselves."""
+    if type(x) in (tuple, list, dict):
+        items = list(x.values() if type(x) is dict else x) if len(x) < SEARCHED else []
+        return [item for item in items if issubclass(type(item), CALLABLES)]
+    return [*map(value_of, reach.of(x).values()), *([attributes_of(x)] if reach.is_users(type(x).__module__) else ())]

@@ -1,0 +1,304 @@
+"""Makes a write to a parameter between two updates last, as it does under DDP.
+
+A push compares the model with the job's parameters. The servers repeat a clamp before their update, and any change of
+a single number is one. An optimizer in the workers starts from the written values, whatever they are. Other writes are
+refused. The model gets the job's values back for each push, so the code after step() acts once with any number of
+ranks. A process that joins a job whose loop writes drops its first unit, in order to run that code.
+
+Torch does not count writes through `.data`. They show in 64 values of each tensor, or in steps 1, 2, 4, 8, …, which
+compare all values. A tensor that has been written once is compared in full from then on.
+"""
+
+import contextlib
+import itertools
+import zlib
+from typing import Any, Iterable, Iterator, NamedTuple, Optional
+
+import torch
+
+from .._base.guard import guarded
+from .._checks.samples import can_sample, differs
+from ..model import local, real
+from .description import JobDescription
+from .member import Member
+from .notes import Notes, notes_in
+from .tensors import ModelTensors
+
+FINDING = "weight-write"
+MOST_CLAMPED = 500  # tensors; their bounds must fit into the header of a push
+
+Bounds = dict[str, float]  # `low` and `high` of a clamp, as far as they have had an effect; empty for another write
+
+
+class Sent(NamedTuple):
+    """The first push of an assignment."""
+
+    pull: int  # the number of the assignment
+    step: int
+    digest: Optional[int]
+    ranks: list[int]
+
+
+class Writes:
+    """Finds the loop's writes, and keeps the note `writes`: the written `tensors`, and the `digest` of one `step`.
+
+    All processes of a group call the methods together, except for `begin`.
+
+    Attributes:
+        overrides: The clamps that the next push carries.
+        rehearses: Whether the first unit of this process has to be dropped. Lightning, which counts steps, clears it.
+    """
+
+    def __init__(self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes) -> None:
+        self._member = member
+        self._site = member.site
+        self._due = member.due
+        self._tensors = tensors
+        self._notes = notes
+        settings = description.options["settings"]
+        self._is_stale = bool(settings.get("staleness"))
+        self._has_tables = bool(description.tables.modules)
+        self._in_lockstep = not (self._is_stale or settings.get("closing") or settings.get("on_loss") == "shrink")
+        self._indexes = {name: i for i, name in enumerate(member.names) if tensors.trained[i]}
+        self._watched: set[int] = set()
+        self._begun_with: Optional[dict[int, torch.Tensor]] = None  # the writes with which the step's first unit began
+        self._written: dict[int, Bounds] = {}  # in the unit that is due
+        self._digest: Optional[int] = None  # of those writes; None if this process cannot know the step's
+        self._is_late = False
+        self._sent = Sent(-1, -1, None, [])
+        self._values: dict[int, torch.Tensor] = {}  # the writes of that push
+        self._held: tuple[int, dict[int, torch.Tensor]] = -1, {}  # a version, and writes that eval() has replaced
+        self.overrides: list[dict] = []
+        self.rehearses = False
+
+    @property
+    def _is_active(self) -> bool:
+        return self._member.kind.checks_changes and self._tensors.installed is not None and not self._due.phase
+
+    @property
+    def _is_restarted(self) -> bool:
+        """Whether this process has joined a running job, and the model may have weights that its script has loaded."""
+        return not self._tensors.stepped and self._due.step > 0
+
+    # Finding writes.
+
+    def _own_suspects(self, sampled: bool = True) -> list[int]:
+        """Returns the indexes of the tensors that may have been written in this process."""
+        tensors = self._tensors
+        found = self._watched.union(itertools.compress(self._indexes.values(), tensors.parameters_written()))
+        if sampled:
+            found.update(self._indexes[name] for name in tensors.trained_samples.changed(exact=False))
+        return sorted(found)
+
+    def _suspects(self) -> list[int]:
+        """Is like `_own_suspects` for all processes of the group."""
+        own = self._own_suspects()
+        return sorted(set().union(*self._site.all(own))) if self._site.any(bool(own)) else []
+
+    def _find(self, suspects: list[int], thorough: bool) -> dict[int, Bounds]:
+        """Returns the writes to the suspects, or with `thorough` to all parameters."""
+        step = self._due.step
+        indexes = list(self._indexes.values()) if thorough and step and not step & (step - 1) else suspects
+        if not indexes:
+            return {}
+        exact = {real(local(self._tensors.all[i])).data_ptr() for i in self._watched}
+        test = guarded(lambda p, x: _bounds(p, x, p.data_ptr() in exact))
+        results = zip(indexes, self._tensors.compare_some(indexes, test))
+        found = {i: bounds for i, of_shards in results for bounds in of_shards if bounds is not None}
+        # A step that goes on without this process overwrites the values that it was compared with.
+        return {} if found and self._member.ask(lambda session: session._is_overwritten()) else found
+
+    def _copies(self, indexes: Iterable[int]) -> dict[int, torch.Tensor]:
+        return {i: self._tensors.all[i].detach().clone() for i in indexes}
+
+    # The events of a unit.
+
+    def new_values(self) -> None:
+        """Takes note that the model has got the values of another step."""
+        self._begun_with = None
+
+    def pulled(self) -> None:
+        """Prepares a process that joins, or compares the writes of the last step with those of another process."""
+        due = self._due
+        if not self._member.kind.checks_changes:
+            return
+        if due.pulls == 1 and due.step:
+            self._watched.update(self._notes.of_rank().get("writes", {}).get("tensors", ()))
+            self.rehearses = bool(self._watched)
+        _, step, digest, ranks = self._sent
+        others = [rank for rank in range(self._member.ranks) if rank not in ranks] if digest else []
+        if others and step == due.step - 1 and self._in_lockstep and not due.phase:
+            other = next((rank for rank in others if rank > ranks[0]), others[0])
+            state = self._member.ask(lambda session: notes_in(session.state(other, due.step)) or {})
+            note = state.get("writes", {})
+            if state and (note["digest"] if note.get("step") == step else 0) not in (digest, None):
+                self._refuse_difference(self._values, f"rank {ranks[0]} and rank {other}")
+
+    @torch.no_grad()
+    def begin(self, late: bool) -> None:
+        """Makes all units of a step begin with the writes of its first one."""
+        self._is_late = late
+        if not self._is_active:
+            return
+        if self.rehearses:
+            self._due.rehearses = True
+        alone = self._site.size == 1
+        if alone and self._is_restarted:
+            self._tensors.reload(self._own_suspects())
+        if self._begun_with is None:
+            shares = len(self._due.ranks) > 1
+            suspects = [] if late or self._is_restarted else self._own_suspects(sampled=shares)
+            self._begun_with = self._copies(self._find(suspects, True) if shares and alone and not late else suspects)
+        elif not late:
+            if alone:
+                self._tensors.reload(self._own_suspects())
+            self._tensors.put_parameters(self._begun_with)
+
+    @torch.no_grad()
+    def fix(self) -> None:
+        """Decides `overrides` and the note for the push of the unit that is due."""
+        due = self._due
+        self.overrides, self._written, self._digest = [], {}, None
+        if not self._is_active:
+            return
+        if self._is_restarted and self._site.size > 1:
+            self._tensors.reload(self._suspects())
+        suspects = self._suspects()
+        self._written = written = self._find(suspects, thorough=not self._is_restarted)
+        self._watched.update(written)
+        if suspects or written:
+            self._compare_group(sorted({*suspects, *written}))
+        if written and not self._member.is_external:
+            if why := self._why_not():
+                self._member.refuse(FINDING, f"job {self._member.job!r}: the next update would drop {why}")
+                return
+            self.overrides = [{"group": i, "name": k, "value": x} for i, of in written.items() for k, x in of.items()]
+        # The code after step() has run again before a later rank, and `begin` could not always undo that.
+        is_mixed = self._repeats and (self._is_late or self._site.size > 1 and not due.step)
+        if not self._is_restarted and not is_mixed:
+            self._digest = 1 + _crc(self.overrides or self._checksum(written)) if written else 0
+            if self._repeats and self._sent.digest not in (self._digest, None):
+                self._refuse_difference({**self._values, **written}, f"rank {due.ranks[0]} and rank {due.rank}")
+        if self._watched or self._is_restarted:
+            note = {"tensors": sorted(self._watched), "step": due.step, "digest": self._digest}
+            self._notes.of_rank()["writes"] = note
+
+    @property
+    def _repeats(self) -> bool:
+        """Whether this process has pushed an earlier rank of its present assignment."""
+        return self._sent.pull == self._due.pulls
+
+    def _compare_group(self, indexes: list[int]) -> None:
+        """Refuses different writes within a group, of which only the first process has the job's values."""
+        site, tensors = self._site, self._tensors
+        if site.size == 1 or site.sharded:
+            return
+        if self._written or site.any(bool(tensors.trained_samples.changed(exact=False))):
+            if len(set(site.all(self._checksum(i for i in indexes if can_sample(tensors.all[i]))))) > 1:
+                self._refuse_difference(indexes, "the processes of this group")
+
+    def _checksum(self, indexes: Iterable[int]) -> int:
+        values = (real(self._tensors.all[i].detach()).to("cpu", torch.float32).contiguous() for i in indexes)
+        return _crc([zlib.crc32(x.numpy().data) for x in values])
+
+    def _why_not(self) -> str:
+        """Names a write that the servers cannot repeat, with the reason and the remedy, or returns ""."""
+        member = self._member
+        other = next((i for i, bounds in self._written.items() if not bounds), None)
+        name = member.names[min(self._written) if other is None else other]
+        what = f"what the loop or the model writes to the parameter {name}"
+        way = "compute the weight in forward(), as torch.nn.utils.parametrize does, or set the job's optimizer.project"
+        if self._site.sharded or member.needs_closure or self._is_stale:
+            has = "fully_shard" if self._site.sharded else "staleness" if self._is_stale else member.rule
+            return f"{what}, because the job has {has}: {way}"
+        if other is None and len(self._written) <= MOST_CLAMPED:
+            return ""
+        if not self._has_tables:
+            way = (
+                'start a new job with wrap(…, rule="external"); if a wrapper of the optimizer writes it, '
+                "such as Lookahead, pass the wrapper to wrap()"
+            )
+        return f"{what}, because the servers repeat only clamps of up to {MOST_CLAMPED} tensors: {way}"
+
+    def _refuse_difference(self, indexes: Iterable[int], who: str) -> None:
+        member = self._member
+        member.refuse(
+            "different-writes",
+            f"job {member.job!r}: {who} write different values to parameters such as {member.names[min(indexes)]}: "
+            "make the same write in every process, whatever its batch is, and not only in the leader",
+        )
+
+    @torch.no_grad()
+    def sending(self) -> None:
+        """Gives the model the job's values back. It comes before the push, which may give up their memory."""
+        if not self._repeats:
+            self._sent = Sent(self._due.pulls, self._due.step, self._digest, list(self._due.ranks))
+            self._values = self._copies(self._written)
+        self._tensors.reload(list(self._written))
+
+    @torch.no_grad()
+    def dropped(self) -> None:
+        """Undoes the writes of a rehearsed unit."""
+        self.rehearses = False
+        self._begun_with = None
+        if self._is_active:
+            self._tensors.reload(self._suspects())
+
+    # An optimizer in the workers.
+
+    def has_pushed(self, step: int) -> bool:
+        """Reports whether this process has seen the writes of a step."""
+        return self._sent.step == step
+
+    @property
+    def has_values(self) -> bool:
+        """Whether the last push had writes."""
+        return bool(self._values)
+
+    def repeat(self, step: int) -> None:
+        """Makes the writes of a step again, for its update."""
+        if self.has_pushed(step):
+            self._tensors.put_parameters(self._values)
+
+    # Other values in the model.
+
+    @torch.no_grad()
+    def hold(self) -> None:
+        """Keeps the present writes for `kept`, before the model gets other values."""
+        if self._is_active and self._tensors.stepped:
+            self._held = self._due.version, self._copies(self._find(self._suspects(), thorough=False))
+
+    @contextlib.contextmanager
+    def kept(self) -> Iterator[None]:
+        """Keeps the writes, or those of `hold`, although the block gives the model the job's values of this version."""
+        self.hold()
+        yield
+        if self._held[0] == self._due.version:
+            self._tensors.put_parameters(self._held[1])
+        self._held = -1, {}
+
+
+def _crc(value: Any) -> int:
+    return zlib.crc32(repr(value).encode())
+
+
+def _bounds(p: torch.Tensor, x: torch.Tensor, exact: bool) -> Optional[Bounds]:
+    """Compares a parameter with the job's values. Returns None if it has them, but for rounding or a conversion."""
+    if not can_sample(p):
+        return None
+    p = p.detach()
+    x = x.to(p.device, p.dtype)
+    if (
+        not differs(p, x, exact)
+        or not exact
+        and any(torch.equal(p, x.to(t).to(p.dtype)) for t in (torch.bfloat16, torch.half))
+    ):
+        return None
+    low, high = p.min(), p.max()
+    if not torch.equal(p, x.clamp(low, high)) or not (low.isfinite() and high.isfinite()):
+        return {}
+    return {
+        name: float(bound)
+        for name, bound, acts in (("low", low, low > x.min()), ("high", high, high < x.max()))
+        if acts
+    }
