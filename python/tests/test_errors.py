@@ -108,9 +108,7 @@ class StepsWithinBackward(WithJobs):
     def test_step_in_a_hook(self):
         for p in self.model.parameters():
             p.register_post_accumulate_grad_hook(lambda _: self.opt.step() or self.opt.zero_grad())
-        self.backward()
-        self.assertEqual(len(self.said("step() runs within backward()")), 1, self.warnings)
-        self.assertRaisesRegex(tributary.TributaryError, r"ran within backward\(\).* remove the hooks", self.opt.step)
+        self.assertRaisesRegex(tributary.Refused, r"runs within backward\(\).* remove the hooks", self.backward)
 
 
 if __name__ == "__main__":

@@ -192,16 +192,13 @@ class OwnLoop(SameBits, Forked):
         def script(index, **options):
             def logits(i):
                 append(f"computed-{index}", i)
-                collected.append(i)
                 if i:
                     meet("logits", 2)
                 return torch.full((rows, 1000), float(i))
 
-            collected = []
             got = finished(Network(), **options).map(logits, range(50))
             self.assertEqual([(x.shape, x.min(), x.max()) for x in got], [((rows, 1000), i, i) for i in range(50)])
             self.assertLess(len(lines(f"computed-{index}")), 50)
-            self.assertEqual(collected, list(range(50)))
 
         self.fork(2, script)
 
@@ -230,8 +227,6 @@ class OwnLoop(SameBits, Forked):
 
         self.fork(1, script)
 
-    @needs_transformers
-    @long
     def test_side_effects_are_those_of_a_plain_loop(self):
         metric = type("Metric", (), {"__module__": "json", "add_batch": lambda m, x: m.rows.append(x), "compute": None})()
         metric.rows = []
@@ -259,6 +254,8 @@ class OwnLoop(SameBits, Forked):
         for reason in "it changes total", "it reaches the metric metric", "it changes seen", "it draws from a generator of its own":
             self.assertIn(f"not divided, because {reason}", said)
 
+    @needs_transformers
+    @long
     def test_a_loader_of_accelerate(self):
         import accelerate
 

@@ -105,7 +105,8 @@ class States(Groups):
         self.check_divided("zero", zero, until=1)
 
     def test_group_without_ddp(self):
-        self.assertIn("have different gradients", str(self.both("group", Halves, 2, form="group")[0][1]))
+        for error, _ in self.both("group", Halves, 2, form="group"):
+            self.assertRegex(error, "Refused: .* have different gradients")
 
     def check_spoiled(self, job, stream, **options):
         with mock.patch.object(same_state, "PATIENCE", HANG_SECONDS):

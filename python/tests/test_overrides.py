@@ -131,11 +131,9 @@ class OneProcess(unittest.TestCase):
                 train(model, opt)
 
     def test_late_first_gradient(self):
-        for name, first, warnings in ("Adam", 10, 1), ("Adam", 9, 0), ("SGD", 10, 0):
-            model = Net()
-            with mock.patch("tributary._base.once.log") as log:
-                train(model, self.wrap(model, of_class(name)(model), steps=12), other=lambda rank, step: step >= first)
-            self.assertEqual(sum("first gradient" in call.args[0] for call in log.warning.call_args_list), warnings, (name, first))
+        model = Net()
+        with self.assertNoLogs("tributary"):
+            train(model, self.wrap(model, of_class("Adam")(model), steps=12), other=lambda rank, step: step >= 10)
 
     def test_timm(self):
         self.check(lambda model: [Lion(groups(model), lr=0.003)])

@@ -70,6 +70,22 @@ class OnACluster(unittest.TestCase):
         model.bias.requires_grad_(False)
         self.assertEqual(self.wrap(model).version, 2)
 
+    def test_second_pass_over_an_epoch(self):
+        model = torch.nn.Linear(2, 1)
+        opt = self.wrap(model)
+        _, batches = next(epochs := opt.epochs(torch.ones(8, 2), 4, seed=0))
+        for x in batches:
+            model(x).sum().backward()
+            opt.step()
+        self.assertRaisesRegex(tributary.Refused, "second-pass", list, batches)
+        epochs.close()
+
+    def test_sync_batch_norm(self):
+        model = torch.nn.Sequential(torch.nn.Linear(2, 2), torch.nn.SyncBatchNorm(2))
+        opt = self.wrap(model, ranks=2)
+        model[0](torch.ones(2)).sum().backward()
+        self.assertRaisesRegex(tributary.Refused, "SyncBatchNorm 1 would normalize over one of 2 ranks", opt.step)
+
     def test_unknown_name(self):
         with self.assertRaisesRegex(tributary.Invalid, "allow= has 'thawed': .*unfrozen"):
             self.wrap(torch.nn.Linear(2, 1), allow=["thawed"])

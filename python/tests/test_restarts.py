@@ -279,12 +279,16 @@ class Gradients(Loops):
             with self.subTest(job), warnings() as lines:
                 model, scaler = network(), torch.amp.GradScaler("cpu", scale or 1, enabled=bool(scale))
                 opt = self.wrap(model, job, steps=55, ranks=1 + warns, settings={} if scale else {"on_bad": "null"})
-                for x, _ in opt.loader(numbered(16), 4, seed=0):
-                    rank, step = opt.unit
-                    opt.zero_grad()
-                    scaler.scale(loss_of(model, x) * (math.nan if rank == opt.ranks - 1 and step in bad else 1)).backward()
-                    scaler.step(opt, examples=examples)
-                    scaler.update()
+                try:
+                    for x, _ in opt.loader(numbered(16), 4, seed=0):
+                        rank, step = opt.unit
+                        opt.zero_grad()
+                        scaler.scale(loss_of(model, x) * (math.nan if rank == opt.ranks - 1 and step in bad else 1)).backward()
+                        scaler.step(opt, examples=examples)
+                        scaler.update()
+                except tributary.Refused as refusal:
+                    lines.append(str(refusal))
+                self.assertEqual(opt.ended, not (warns and scale))
                 self.assert_warned([line for line in lines if "finite" in line], *["the last 50 gradients of rank 1 in "] * warns)
 
     def member(self, index, results):

@@ -11,6 +11,17 @@ FINDINGS = {
         "Ranks or processes write different values to a parameter.",
         "The write of the lowest rank counts.",
     ),
+    "group-gradients": (
+        "The processes of a group have different gradients in `step()`.",
+        "Only those of its first process count.",
+    ),
+    "overflows": ("A `GradScaler` has dropped 50 gradients of one rank in a row.", "The job trains without them."),
+    "second-pass": ("The loop iterates over an epoch's batches again.", "That pass is empty."),
+    "step-in-backward": ("`step()` runs within `backward()`, before all gradients exist.", "Each call is a step."),
+    "sync-batch-norm": (
+        "The model has a `SyncBatchNorm`, and the job has several ranks.",
+        "It normalizes over one rank's batch.",
+    ),
     "rank-clipping": (
         "The job cannot apply a call of `clip_grad_norm_` or `clip_grad_value_` to the mean gradient.",
         "All such calls clip each rank's gradient.",

@@ -10,11 +10,16 @@ from .._evaluation.reach import CALLABLES, Reach, value_of
 SEARCHED = 5000  # functions, classes and other objects, the nearest first
 
 
+def _is_users(names: dict[str, Any], reach: Reach) -> bool:
+    """Reports whether some globals are those of the user's code. Code that `exec` runs may have no module."""
+    return "__name__" not in names or reach.is_users(names["__name__"])
+
+
 def _frames(reach: Reach) -> Iterator[types.FrameType]:
     """Yields the user's frames on the stack, beginning with the one that has called this package."""
     frame = inspect.currentframe()
     while frame is not None:
-        if reach.is_users(frame.f_globals.get("__name__")):
+        if _is_users(frame.f_globals, reach):
             yield frame
         frame = frame.f_back
 
@@ -42,7 +47,7 @@ def words_reached(*roots: Any) -> set[str]:
         found += [x for x in names.values() if issubclass(type(x), type) and _has_method(x, frame.f_code)]
     seen = {id(x): x for x in found}
     for x in found:
-        if type(x) is types.FunctionType and reach.is_users(x.__globals__.get("__name__")):
+        if type(x) is types.FunctionType and _is_users(x.__globals__, reach):
             words |= words_in(x.__code__)
         for held in _held_by(x, reach) if len(found) < SEARCHED else ():
             if id(held) not in seen:

@@ -143,7 +143,8 @@ class Writes:
         if self.rehearses:
             self._due.rehearses = True
         alone = self._site.size == 1
-        if alone and self._is_restarted:
+        has_no_update = self._tensors.stepped and not self._due.step and not late  # as after a rollback to step 0
+        if alone and (self._is_restarted or has_no_update):
             self._tensors.reload(self._own_suspects())
         if self._begun_with is None:
             shares = len(self._due.ranks) > 1

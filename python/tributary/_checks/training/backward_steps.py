@@ -39,14 +39,13 @@ class BackwardSteps(Check):
         return TributaryError("step() without gradients: call loss.backward() first")
 
     def computed(self, follows: bool) -> None:
-        """Warns if step() is about to push the gradients of an unfinished backward pass."""
+        """Refuses a step() that would push the gradients of an unfinished backward pass."""
         if not _runs_backward():
             return
         self._seen = True
         if any(p.grad is None for p in self._tensors.parameters):
-            self._member.warn(
-                "job %r: step() runs within backward(), so each call makes a whole step of the job with only the "
-                "gradients so far: %s",
-                self._member.job,
-                WAY,
+            self._member.refuse(
+                "step-in-backward",
+                f"job {self._member.job!r}: step() runs within backward(), so each call would make a whole step of "
+                f"the job with only the gradients so far: {WAY}",
             )

@@ -1,4 +1,4 @@
-"""Warns of a process group whose members have different gradients, because the job gets only those of the first."""
+"""Refuses a process group whose members have different gradients, because the job gets only those of the first."""
 
 from ..._base.guard import guarded
 from ..._loop.member import Member
@@ -23,16 +23,15 @@ class GroupGradients(UnguardedCheck):
             return
         self._left -= 1
         outlines = site.all(guarded(outline_of)(p.grad for p in self._tensors.parameters if p.grad is not None))
-        if site.me == 0 and None not in outlines:
+        if None not in outlines:
             self._compare(*outlines)
 
     @guarded
     def _compare(self, first: Outline, *others: Outline) -> None:
         if any(outlines_differ(first, other) for other in others):
-            self._member.warn(
-                "job %r: the %d processes of the group have different gradients in step(), and the job trains only "
-                "with those of the first, even if the optimizer averages them: keep the model in "
-                "DistributedDataParallel, or average the gradients before step()",
-                self._member.job,
-                self._member.site.size,
+            self._member.refuse(
+                "group-gradients",
+                f"job {self._member.job!r}: the {self._member.site.size} processes of the group have different "
+                "gradients in step(), and the job would train only with those of the first, even if the optimizer "
+                "averages them: keep the model in DistributedDataParallel, or average the gradients before step()",
             )

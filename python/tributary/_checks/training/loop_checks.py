@@ -9,6 +9,7 @@ from ..._loop.notes import Notes
 from ..._loop.rates import Rates
 from ..._loop.tensors import ModelTensors
 from .backward_steps import BackwardSteps
+from .batch_norms import SyncedBatchNorms
 from .changes import Changes
 from .check import Check, UnguardedCheck
 from .coarse_state import CoarseState
@@ -47,6 +48,7 @@ class LoopChecks(Check):
             self.backward_steps,
             EvaluatedWeights(member, tensors),
             Habits(member, tensors, rates),
+            SyncedBatchNorms(member, tensors.model),
             self.unseeded,
             _made(GradientCheck, member, tensors.named_parameters),
             GroupGradients(member, tensors),

@@ -16,7 +16,7 @@ MOST_DROPPED = 50  # gradients in a row; client/dropped.go has the same limit fo
 
 
 class Overflows(Check):
-    """Warns once of each rank whose gradients a scaler keeps dropping."""
+    """Refuses a rank whose gradients a scaler keeps dropping."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
@@ -30,18 +30,13 @@ class Overflows(Check):
         rank = self._member.due.rank
         count = self._in_a_row[rank] = self._in_a_row.get(rank, 0) + 1 if push.null else 0
         self._was_finite |= not push.null
-        if count < MOST_DROPPED or self._member.session is None or self._seeks_first_scale():
+        if count < MOST_DROPPED or self._seeks_first_scale():
             return
-        self._member.warn.about(
-            f"overflows of rank {rank}",
-            "job %r: the last %d gradients of rank %d in process %d (pid %d on %s) were not finite, so the job trains "
-            "without that rank: check its device and data, or the learning rate if all ranks say so",
-            self._member.job,
-            count,
-            rank,
-            launchers.local_index() or 0,
-            os.getpid(),
-            socket.gethostname(),
+        self._member.refuse(
+            "overflows",
+            f"job {self._member.job!r}: the last {count} gradients of rank {rank} in process "
+            f"{launchers.local_index() or 0} (pid {os.getpid()} on {socket.gethostname()}) were not finite, so the "
+            "job trains without that rank: check its device and data, or the learning rate if all ranks say so",
         )
 
     def _seeks_first_scale(self) -> bool:
