@@ -188,10 +188,10 @@ class Overlap(unittest.TestCase):
         new = tributary.Optimizer(model, **self.options())
         self.addCleanup(new.close)
         self.assertEqual([n for n, _ in new.session._tensors][:len(names)], names[::-1])
-        options = self.options(job="earlier")
         with mock.patch.object(tributary.Optimizer, "_kind", Kind(runs_backward=False)):  # as earlier releases made their jobs
-            tributary.Optimizer(model, lr=0.01, **options).close()
-        self.assertEqual(self.train(simple, overlap=True, job="earlier")[0], self.train(simple)[0])
+            for job in "earlier", "earlier-plain":
+                tributary.Optimizer(model, lr=0.01, **self.options(job=job)).close()
+        self.assertEqual(self.train(simple, overlap=True, job="earlier")[0], self.train(simple, job="earlier-plain")[0])
 
     def test_kill_in_the_middle_of_a_backward_pass(self):
         options = self.options(settings={"workers": 2, "timeouts": {"worker": "1s", "retry": "150ms"}})
