@@ -106,7 +106,8 @@ class Writes:
         results = zip(indexes, self._tensors.compare_some(indexes, test))
         found = {i: bounds for i, of_shards in results for bounds in of_shards if bounds is not None}
         # A step that goes on without this process overwrites the values that it was compared with.
-        return {} if found and self._member.ask(lambda session: session._is_overwritten()) else found
+        is_gone = bool(found) and bool(self._member.ask(lambda session: session._is_overwritten()))
+        return {} if is_gone else found
 
     def _copies(self, indexes: Iterable[int]) -> dict[int, torch.Tensor]:
         return {i: self._tensors.all[i].detach().clone() for i in indexes}
