@@ -108,7 +108,7 @@ func TestIndexAgreesWithSearch(t *testing.T) {
 		case 2:
 			s.Listed(1, someFiles(), s.now)
 		case 3:
-			s.Read(parts[r.IntN(len(parts))], []error{nil, errors.New("damaged")}[r.IntN(2)], s.now)
+			s.Read(parts[r.IntN(len(parts))], false, []error{nil, errors.New("damaged")}[r.IntN(2)], s.now)
 		}
 		s.hear(b)
 		s.Tick(true, s.now+roster.BeatEvery)

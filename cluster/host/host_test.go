@@ -118,6 +118,25 @@ func TestNextHolder(t *testing.T) {
 	}
 }
 
+// A server that takes over a shard learns that the only file is damaged, although its holder no longer lists it.
+func TestOnlyFileIsDamagedElsewhere(t *testing.T) {
+	for _, corrupt := range []bool{true, false} {
+		holder, heir := newScene(t, "b", map[string]roster.Files{"a": nil}), newScene(t, "a", nil)
+		holder.led.Base = part.Cut
+		holder.Listed(1, roster.Files{{Part: part, Seal: 7}}, 0)
+		holder.Read(part, corrupt, errors.New("unreadable"), 0)
+		holder.pass(5 * time.Second)
+		heir.pass(5 * time.Second)
+		beat := holder.describeSelf()
+		h, payload := beat.Encode("j")
+		heir.Handle(wire.NewMessage(h, payload, nil), heir.now)
+		want := map[bool]error{true: ErrDamaged, false: ErrNowhere}[corrupt]
+		if _, err := heir.Bring(part, heir.now); !errors.Is(err, want) {
+			t.Errorf("corrupt %v: got %v, want %v", corrupt, err, want)
+		}
+	}
+}
+
 // Without one file that can be trusted the job waits, and names the servers.
 func TestWaitsForFiles(t *testing.T) {
 	s := newScene(t, "a", map[string]roster.Files{"b": {{Part: part, Seal: 7}}, "c": {{Part: part, Seal: 8}}})

@@ -66,6 +66,9 @@ func (h *Host) bring(p ledger.Part) error {
 		if why := h.damaged[heldBy{p, s.Node}]; why != "" && s.Node != h.cfg.Self.Node {
 			return fmt.Errorf("%w: %s", ErrDamaged, why)
 		}
+		if s.Is(roster.Spoiled) && s.Alive(h.now) && s.Timeline == h.led.Timeline && s.Node != h.cfg.Self.Node {
+			return fmt.Errorf("%w: server %s has found its file damaged", ErrDamaged, s.Node)
+		}
 	}
 	if had := h.servers.Names(func(s *roster.Server) bool { return s.Files.Has(p) }); len(had) > 0 {
 		return fmt.Errorf("%w: start %s again, or copy the job's folder from there to a live server", ErrNowhere, strings.Join(had, " or "))
@@ -90,9 +93,11 @@ func (h *Host) conflict(p ledger.Part, holders []string) error {
 }
 
 // Read gives the host the result of reading the local file for checkpoint part p. If err is not nil, the file is marked
-// as damaged and [Host.Bring] fetches another copy.
-func (h *Host) Read(p ledger.Part, err error, now time.Duration) []Out {
+// as unusable and [Host.Bring] fetches another copy. corrupt is true if the file has failed verification, so that
+// reading it again cannot help.
+func (h *Host) Read(p ledger.Part, corrupt bool, err error, now time.Duration) []Out {
 	h.enter(now)
+	h.corrupt[p] = corrupt
 	if mine := (heldBy{p, h.cfg.Self.Node}); err == nil {
 		delete(h.damaged, mine)
 	} else {
@@ -100,4 +105,15 @@ func (h *Host) Read(p ledger.Part, err error, now time.Duration) []Out {
 	}
 	h.examine(p)
 	return h.changed()
+}
+
+// hasSpoiledPart reports whether the server should announce [roster.Spoiled]. It does not list a damaged file, so a
+// server that has taken over the shard would otherwise wait for a copy.
+func (h *Host) hasSpoiledPart() bool {
+	for p, corrupt := range h.corrupt {
+		if corrupt && p.Cut == h.led.Base && len(h.holders(p)) == 0 && h.servers.Gathered(h.now) {
+			return true
+		}
+	}
+	return false
 }

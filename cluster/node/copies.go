@@ -118,7 +118,9 @@ func (d *hostDriver) load(ctx context.Context, p ledger.Part, read func() error)
 		if ctx.Err() != nil { // the file is not to blame
 			return ctx.Err()
 		}
-		d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Read(p, err, now) })
+		d.call(func(h *host.Host, now time.Duration) []host.Out {
+			return h.Read(p, errors.Is(err, checkpoint.ErrCorrupt), err, now)
+		})
 		switch {
 		case err == nil || absent == nil && again:
 			return err

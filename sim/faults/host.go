@@ -147,7 +147,7 @@ func (s *server) load(k int, sh *driven, id ledger.CheckpointID) {
 		sections, err := checkpoint.Decode(s.node.read(p))
 		coming := errors.Is(absent, host.ErrComing)
 		if !coming {
-			s.doHost(s.host.Read(p, err, s.clock()))
+			s.doHost(s.host.Read(p, err != nil && s.node.read(p) != nil, err, s.clock()))
 		}
 		switch {
 		case coming || absent == nil && err != nil:

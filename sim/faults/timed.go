@@ -50,8 +50,9 @@ func (a *audit) timedCheckpoint(d *ledger.Decision) {
 	after := led
 	after.Apply(d)
 	for _, id := range led.Cuts {
-		regular := id != led.Extra.Cut && (id != led.Fallback.Cut || !led.Fallback.Displaced)
-		if slices.Contains(after.Cuts, id) != (regular || d.Fallback != nil && id == *d.Fallback) {
+		displaced := id == led.Fallback.Cut && led.Fallback.Displaced || id == led.Copied.Cut && led.Copied.Displaced
+		named := d.Fallback != nil && id == *d.Fallback || d.Copied != nil && id == *d.Copied
+		if slices.Contains(after.Cuts, id) != (id != led.Extra.Cut && !displaced || named) {
 			w.fail("the extra checkpoint at step %d changes the retained ones from %v to %v", d.Step, led.Cuts, after.Cuts)
 		}
 	}
