@@ -109,7 +109,7 @@ class _Client(TrainerClient):
                 _replaced(trainer.args, **settings),
                 _replaced(trainer.callback_handler, callbacks=[*trainer.callback_handler.callbacks, callback]),
                 _replaced(trainer, get_train_dataloader=lambda: loader, _load_from_checkpoint=lambda *_: None),
-                _replaced(trainer, log=_log_of_round(trainer, start)),
+                _replaced(trainer, log=_log_of_round(trainer, start), floating_point_ops=_operations(trainer)),
             ):
                 _write_state(trainer, start, checkpoint)
                 output = trainer.train(resume_from_checkpoint=checkpoint)
@@ -196,6 +196,16 @@ def _log_of_round(trainer: Any, start: int) -> Callable[..., None]:
         own_log(logs, *args, **options)
 
     return log
+
+
+def _operations(trainer: Any) -> Callable[[Any], float]:
+    """Returns a `floating_point_ops` for one round. The Trainer's own counts the model's parameters in every step."""
+    own = trainer.floating_point_ops
+    if getattr(own, "__func__", None) is not transformers.Trainer.floating_point_ops:
+        return own
+    name = getattr(trainer.model, "main_input_name", "input_ids")
+    per_value = own({name: torch.empty(1)})
+    return lambda inputs: per_value * inputs[name].numel() if per_value and name in inputs else 0
 
 
 def _write_state(trainer: Any, step: int, folder: str) -> None:
