@@ -21,15 +21,17 @@ func Batch(dst []int, n, ranks, rank int, seed, step uint64, size int) (indices 
 	return NewSampler(n, ranks, seed).Batch(dst, rank, step, size)
 }
 
-// Sampler computes the same batches as [Batch], but caches the permutations of the last two epochs. It is not safe for
-// concurrent use.
+// Sampler computes the same batches as [Batch], but caches the permutations of as many epochs as a batch may span, so
+// that all ranks of a step share them. It is not safe for concurrent use.
 type Sampler struct {
 	n, ranks int
 	key      rng.Key
-	perms    [2]struct { // Epoch e is cached at index e mod 2, so that a batch that spans two epochs finds both.
-		epoch uint64
-		p     []int // nil if the entry is empty
-	}
+	perms    []permutation // Epoch e is cached at index e mod len(perms).
+}
+
+type permutation struct {
+	epoch uint64
+	p     []int // nil if the entry is empty
 }
 
 // NewSampler returns the sampler of n examples for the given number of ranks.
@@ -46,6 +48,9 @@ func NewSampler(n, ranks int, seed uint64) *Sampler {
 func (s *Sampler) Batch(dst []int, rank int, step uint64, size int) (indices []int, epoch uint64) {
 	s.check(rank)
 	per := uint64(s.n / s.ranks)
+	for len(s.perms) < size/int(per)+2 {
+		s.perms = append(s.perms, permutation{})
+	}
 	first := step * uint64(size)
 	for i := range uint64(size) {
 		at := first + i
@@ -83,7 +88,7 @@ func (s *Sampler) check(rank int) {
 }
 
 func (s *Sampler) perm(epoch uint64) []int {
-	c := &s.perms[epoch%2]
+	c := &s.perms[epoch%uint64(len(s.perms))]
 	if c.p == nil || c.epoch != epoch {
 		if c.p == nil {
 			c.p = make([]int, s.n)

@@ -13,7 +13,8 @@ import (
 func batchTwin(n, ranks, rank int, seed, step uint64, size int) (indices []int, epoch uint64) {
 	var stream []int
 	for e := uint64(0); len(stream) < int(step+1)*size; e++ {
-		p := NewSampler(n, ranks, seed).perm(e)
+		p := make([]int, n)
+		NewSampler(n, ranks, seed).key.With(e).Perm(p)
 		for k := range n / ranks {
 			stream = append(stream, p[rank+k*ranks])
 		}
@@ -129,6 +130,17 @@ func TestFullGradient(t *testing.T) {
 	}
 	if !(math.Abs(mean-want) <= 1e-9) || !(norm(off) <= 1e-5*size) {
 		t.Errorf("mean loss %v, want %v; gradient off by %v of %v", mean, want, norm(off), size)
+	}
+}
+
+// With many ranks, a batch spans many epochs. The first rank's permutations serve all others.
+func TestRanksOfAStepShareThePermutations(t *testing.T) {
+	s := NewSampler(100, 25, 1)
+	s.Batch(nil, 0, 3, 30)
+	s.key = s.key.With(1) // Another permutation would now differ.
+	got, _ := s.Batch(nil, 7, 3, 30)
+	if want, _ := batchTwin(100, 25, 7, 1, 3, 30); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
