@@ -108,7 +108,7 @@ func (c Closing) NewCloser(at Site) Closer {
 	case Each:
 		return &async{Site: at, due: make([]uint64, at.Ranks), closed: noRank}
 	}
-	return &streaming{newLockstep(at), c.Sums}
+	return &streaming{newLockstep(at), c.Sums, make([]int, at.Chunks)}
 }
 
 func (s *Site) allChunks() layout.Range { return layout.Range{Hi: s.Chunks} }

@@ -8,7 +8,8 @@ import (
 // streaming is the [Closer] that closes a step as soon as every rank has pushed it, without involving the coordinator.
 type streaming struct {
 	lockstep
-	atomic bool // the update needs reductions over all chunks; otherwise each chunk closes separately
+	atomic bool  // the update needs reductions over all chunks; otherwise each chunk closes separately
+	lacked []int // by chunk: the rank that complete last found missing
 }
 
 func (c *streaming) Traits() Traits { return Traits{Atomic: c.atomic, Lockstep: true} }
@@ -42,9 +43,12 @@ func (c *streaming) try(chunk int) layout.Range {
 // active.
 func (c *streaming) complete(chunks layout.Range, t uint64) (some bool) {
 	for chunk := chunks.Hi - 1; chunk >= chunks.Lo; chunk-- { // the last chunk is the most likely to be missing
-		for rank := range c.Ranks {
+		// The search goes on where it last ended, so all pushes to a step together visit each rank about twice.
+		for i := range c.Ranks {
+			rank := (c.lacked[chunk] + i) % c.Ranks
 			in := c.Ledger.In(rank)
 			if some = some || in; in && !c.Has(chunk, t, rank) {
+				c.lacked[chunk] = rank
 				return false
 			}
 		}

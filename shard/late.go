@@ -32,6 +32,8 @@ type lateness struct {
 	since time.Duration
 }
 
+var noLack = [2]int{-1, -1}
+
 // count charges the time since the last call to the straggler, if there was exactly one, and then updates which ranks
 // block the step. It rescans the ranks only after a blocking contribution has arrived or the step has changed.
 func (l *lateness) count() {
@@ -51,9 +53,9 @@ func (l *lateness) count() {
 	l.findBehind()
 	switch {
 	case !l.fresh || l.step != step:
-		l.lack, l.fresh = l.lacks(0), true
+		l.lack, l.fresh = l.lacks(noLack), true
 	case !l.stillLacks(l.lack[0]) || !l.stillLacks(l.lack[1]):
-		l.lack = l.lacks(max(l.lack[0], 0)) // lower ranks were not blocking
+		l.lack = l.lacks(l.lack)
 	}
 }
 
@@ -86,30 +88,39 @@ func (l *lateness) blocking(rank int) bool {
 
 func (l *lateness) stillLacks(rank int) bool { return rank < 0 || l.blocking(rank) }
 
-// lacks returns up to two blocking ranks of different workers, searching from rank from on, with −1 for each that is
-// missing. A job's only worker is never reported.
-func (l *lateness) lacks(from int) [2]int {
+// lacks returns up to two blocking ranks of different workers, with −1 for each that is missing. A job's only worker is
+// never reported. before is the last result for the same step and rank assignment, or noLack. The search goes on from
+// there, because a rank that has stopped blocking does not begin again.
+func (l *lateness) lacks(before [2]int) [2]int {
 	if l.step >= l.limit() {
-		return [2]int{-1, -1}
+		return noLack
 	}
-	first, others := -1, false
+	first := l.firstRank(max(before[0], 0), l.blocking)
+	if first < 0 {
+		return noLack
+	}
 	worker := func(rank int) string { m, _ := l.led.Member(rank); return m.Worker }
+	isOther := func(rank int) bool { return l.led.In(rank) && worker(rank) != worker(first) }
+	otherBlocks := func(rank int) bool { return isOther(rank) && l.blocking(rank) }
+	switch {
+	case before[0] >= 0 && worker(before[0]) == worker(first) && before[1] < 0:
+		return [2]int{first, -1}
+	case before[0] >= 0 && worker(before[0]) == worker(first):
+		return [2]int{first, l.firstRank(before[1], otherBlocks)}
+	case l.firstRank(0, isOther) < 0:
+		return noLack
+	}
+	return [2]int{first, l.firstRank(first, otherBlocks)}
+}
+
+// firstRank returns the lowest rank from the given one on that which selects, or −1.
+func (l *lateness) firstRank(from int, which func(rank int) bool) int {
 	for rank := from; rank < l.cfg.Ranks; rank++ {
-		switch {
-		case !l.blocking(rank):
-		case first < 0:
-			first = rank
-		case worker(rank) != worker(first):
-			return [2]int{first, rank}
+		if which(rank) {
+			return rank
 		}
 	}
-	for rank := 0; first >= 0 && rank < l.cfg.Ranks && !others; rank++ {
-		others = l.led.In(rank) && worker(rank) != worker(first)
-	}
-	if !others {
-		first = -1
-	}
-	return [2]int{first, -1}
+	return -1
 }
 
 // tell reports the stragglers of the last ten seconds to the coordinator, once per second. After one empty report it
