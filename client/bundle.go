@@ -50,9 +50,11 @@ func (p *pushes) bundleOf(c *contribution) (b bundle, in scope, pending bool) {
 // pending is as for [pushes.bundleOf].
 func (p *pushes) gather(ranks layout.Range, step uint64, in scope) (b bundle, pending bool) {
 	b = make(bundle, ranks.Len())
-	for _, x := range p.flight {
-		if x.Step == step && ranks.Lo <= x.Rank && x.Rank < ranks.Hi {
-			b[x.Rank-ranks.Lo] = x
+	for i := range b {
+		for _, x := range p.flight.of(ranks.Lo + i) {
+			if x.Step == step {
+				b[i] = x
+			}
 		}
 	}
 	for i, x := range b {

@@ -16,7 +16,7 @@ func (s *Session) Debug() string {
 		v := &s.pulls.vers[i]
 		out += fmt.Sprintf(" version %d used %v left %d lent %v;", v.v, v.used, v.left, v.isLent())
 	}
-	for _, c := range s.pushes.flight {
+	for _, c := range s.pushes.flight.all {
 		out += fmt.Sprintf(" flight rank %d step %d left %d %v;", c.Rank, c.Step, c.left, c.state)
 	}
 	return out
@@ -25,7 +25,7 @@ func (s *Session) Debug() string {
 // Encoded returns the encoded bytes of one chunk of rank's in-flight gradient for step, so that tests can compare them
 // with what arrives. It returns nil if there is no such chunk or the job pushes plain float32 values.
 func (s *Session) Encoded(rank int, step uint64, chunk int) []byte {
-	for _, c := range s.pushes.flight {
+	for _, c := range s.pushes.flight.all {
 		if c.Rank == rank && c.first == step && !c.Null && s.plan.RankEncoding() != wire.F32 && c.state[chunk] != done {
 			return s.encoder.encoded(c, 0, chunk).bytes
 		}

@@ -166,8 +166,11 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 			return
 		}
 	}
+	if !s.plan.Push.Feedback() {
+		return
+	}
 	for _, r := range s.ranks.sorted() {
-		if s.plan.Push.Feedback() && s.ranks.isDue(r) && !s.encoder.prepareResidual(r) {
+		if s.ranks.isDue(r) && !s.encoder.prepareResidual(r) {
 			h, f := pull, s.encoder.feedback[r.rank]
 			h.Rank, h.Role, h.Step = uint32(r.rank), role.Residual, f.next
 			if !yield(&f.download, h) {

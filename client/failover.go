@@ -31,7 +31,7 @@ func (s *Session) handleFailover(known uint64) {
 // probeNewOwners asks about all contributions in flight after a failover, and retires their buffers.
 func (p *pushes) probeNewOwners() {
 	p.buffers.retire()
-	for _, c := range p.flight {
+	for _, c := range p.flight.all {
 		c.since, c.wait = p.now, p.cfg.Retry
 		p.probe(c)
 	}

@@ -34,7 +34,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 		s := feeder(t, e, 60, 10)
 		l := s.plan.Layout
 		sum, arrived := make([]float64, l.P), make([]float64, l.P)
-		r := &rankState{rank: 0, known: true}
+		r := &rankState{set: &s.ranks, rank: 0, known: true}
 		for step := range s.plan.Steps {
 			r.next = step
 			if !s.encoder.prepareResidual(r) {

@@ -38,7 +38,7 @@ func (s *Session) halt(rank int, why string, now time.Duration) ([]Out, error) {
 func (s *Session) haltError() error {
 	// Only that report and the worker's own reports begin with the worker's name.
 	text, namesWorker := strings.CutPrefix(s.led.Reason, "worker "+s.cfg.Worker+": ")
-	if namesWorker && len(s.pushes.flight) > 0 && !s.validator.hasReported() {
+	if namesWorker && len(s.pushes.flight.all) > 0 && !s.validator.hasReported() {
 		return notFinite(text)
 	}
 	return fmt.Errorf("%w: %s", ErrHalted, s.led.Reason)

@@ -84,13 +84,15 @@ func TestBuffersOfDoubt(t *testing.T) {
 	if again := push(3); again == first {
 		t.Error("a step that is computed again is written over what shards may read")
 	}
-	b.reclaim(nil, &Work{Step: 3, Version: 3}, false, nil)
+	b.reclaim(nil, &Work{Step: 3, Version: 3}, false, &flight{})
 	third := push(3)
-	b.reclaim(nil, &Work{Step: 4, Version: 4}, false, []*contribution{{Contribution: Contribution{Rank: 0, Step: 3}}})
+	var sending flight
+	sending.add(&contribution{Contribution: Contribution{Rank: 0, Step: 3}})
+	b.reclaim(nil, &Work{Step: 4, Version: 4}, false, &sending)
 	if x := push(4); x == first || x == third {
 		t.Error("a buffer that is still being sent is written again")
 	}
-	b.reclaim(nil, &Work{Step: 5, Version: 5}, false, nil)
+	b.reclaim(nil, &Work{Step: 5, Version: 5}, false, &flight{})
 	if len(b.all) != made || slices.ContainsFunc(b.all, func(x *buffer) bool { return x.use != free }) {
 		t.Errorf("%d buffers made, now %+v", made, b.all)
 	}

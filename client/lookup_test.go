@@ -148,13 +148,13 @@ func TestBadEmbeddings(t *testing.T) {
 			crowded = append(crowded, id)
 		}
 	}
-	if err := r.push(s, ones(&work, crowded...)); err != nil || s.Err() != nil || len(s.pushes.flight) > 0 {
-		t.Errorf("a push that the default budget allows: %v, %v, %d contributions in flight", err, s.Err(), len(s.pushes.flight))
+	if err := r.push(s, ones(&work, crowded...)); err != nil || s.Err() != nil || len(s.pushes.flight.all) > 0 {
+		t.Errorf("a push that the default budget allows: %v, %v, %d contributions in flight", err, s.Err(), len(s.pushes.flight.all))
 	}
 	r, s, work = oneRank(t, func(s *job.Spec) { s.MemoryBudget = 64 << 20 })
 	wantError(t, r.push(s, ones(&work, crowded...)), wire.ErrTooLarge, "--set memory_budget=")
-	if err := r.push(s, ones(&work, crowded[:len(crowded)-2]...)); err != nil || s.Err() != nil || len(s.pushes.flight) > 0 {
-		t.Errorf("a push just below the limit: %v, %v, %d contributions in flight", err, s.Err(), len(s.pushes.flight))
+	if err := r.push(s, ones(&work, crowded[:len(crowded)-2]...)); err != nil || s.Err() != nil || len(s.pushes.flight.all) > 0 {
+		t.Errorf("a push just below the limit: %v, %v, %d contributions in flight", err, s.Err(), len(s.pushes.flight.all))
 	}
 }
 

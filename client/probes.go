@@ -107,12 +107,15 @@ func (pp *pushProbes) choose(c *core, shards []int) (chosen []int) {
 
 // noteWaiting handles a shard's answer that a chunk waits for other ranks, which may be its answer to a probe of a push.
 func (p *pushes) noteWaiting(m *wire.Message) {
-	for _, c := range p.flight {
+	for _, c := range p.flight.all {
 		if c.Step == m.Step && m.Tail[c.Rank/8]&(1<<(c.Rank%8)) == 0 {
 			c.probes.noteAnswer(int(m.Shard))
 		}
 	}
 }
+
+// With more ranks, looking at their timers after each message costs more than the ticks that it saves.
+const fewRanks = 64
 
 // hasNoTimerWithin reports whether the session will certainly repeat no request within d, as while the application
 // computes. The driver may then tick less often.
@@ -120,12 +123,15 @@ func (s *Session) hasNoTimerWithin(d time.Duration) bool {
 	if s.inc == 0 || s.led.Behind() || s.learner != nil || s.plan.Clients > 0 || s.plan.Network != nil || s.lookups.current != nil || s.ranks.isReceiving() {
 		return false
 	}
+	if len(s.ranks.served) > fewRanks {
+		return false
+	}
 	for _, r := range s.ranks.served {
 		if !r.known {
 			return false
 		}
 	}
-	for _, c := range s.pushes.flight {
+	for _, c := range s.pushes.flight.all {
 		if c.again > 0 || c.since+c.wait < s.now+d {
 			return false
 		}

@@ -22,7 +22,8 @@ func pushesAlone(t *testing.T) *pushes {
 	terms := protocol.Terms{Layout: l, Shards: 1, Ranks: 1, Steps: 10, Window: 2}
 	c := &core{cfg: SessionConfig{Retry: retry}, plan: &plan.Worker{Terms: terms, Streaming: true, Rule: ruleOf(optim.Grad)}}
 	c.divideChunks()
-	ranks := &rankSet{core: c, served: map[int]*rankState{0: {known: true, issued: true, next: 3}}}
+	ranks := &rankSet{core: c, served: map[int]*rankState{}}
+	ranks.served[0] = &rankState{set: ranks, known: true, issued: true, next: 3}
 	p := &pushes{core: c, ranks: ranks, pulls: &pulls{core: c}, validator: &validator{core: c}, encoder: &encoder{core: c}}
 	p.resetCredit()
 	return p
@@ -53,7 +54,7 @@ func TestPushes(t *testing.T) {
 		{"a repeated acknowledgement returns none", ack(wire.LevelApplied, 0, 0), []uint32{2}, ""},
 		{"all chunks are staged", ack(wire.LevelStaged, 0, 1, 2, 3), nil, ""},
 		{"all chunks are applied", ack(wire.LevelApplied, 0, 1, 2, 3), nil, "applied"},
-		{"a probe finds a lost chunk", func(p *pushes) { p.probe(p.flight[0]); holdsOnlyChunk0(p) }, []uint32{1}, ""},
+		{"a probe finds a lost chunk", func(p *pushes) { p.probe(p.flight.all[0]); holdsOnlyChunk0(p) }, []uint32{1}, ""},
 		{"a probe from before the push proves nothing", holdsOnlyChunk0, nil, ""},
 		{"the shard is busy", refuse(wire.ErrBusy), nil, ""},
 		{"the step has committed without it", refuse(wire.ErrLate), nil, "not mine"},

@@ -60,7 +60,7 @@ func TestLateAndNext(t *testing.T) {
 		}
 		x.decide(ledger.Decision{Kind: ledger.Close, Step: 0, Ranks: make([]ledger.Member, 2)})
 		var next []*contribution
-		for _, c := range x.s.pushes.flight {
+		for _, c := range x.s.pushes.flight.all {
 			if c.Step == 1 {
 				next = append(next, c)
 			}

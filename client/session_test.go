@@ -314,8 +314,8 @@ func TestWindow(t *testing.T) {
 			x.ack(h, level)
 		}
 		// Credit of staged chunks is back, and their bytes are still needed.
-		if x.flushed() != streaming || len(x.s.pushes.flight) != map[bool]int{true: 0, false: 1}[streaming] {
-			t.Errorf("streaming %v: %d in flight", streaming, len(x.s.pushes.flight))
+		if x.flushed() != streaming || len(x.s.pushes.flight.all) != map[bool]int{true: 0, false: 1}[streaming] {
+			t.Errorf("streaming %v: %d in flight", streaming, len(x.s.pushes.flight.all))
 		}
 		if !streaming {
 			x.give(1, all()...) // version 1 contains it
@@ -529,7 +529,7 @@ func TestLostAck(t *testing.T) {
 		t.Errorf("duplicate: pushed %v, want chunk 2", got)
 	}
 	x.fromShard(0, wire.Header{Kind: wire.Ack, Chunk: 2, Code: wire.ErrLate}, nil)
-	if hs := x.said(wire.Push); len(hs) != 0 || len(x.s.pushes.flight) != 0 {
+	if hs := x.said(wire.Push); len(hs) != 0 || len(x.s.pushes.flight.all) != 0 {
 		t.Errorf("late: pushed %+v", hs)
 	}
 	x.lost(ErrNotMine)
@@ -844,7 +844,7 @@ func TestRankMoved(t *testing.T) {
 	x.push(0, 0)
 	first := x.said(wire.Push)
 	x.view(1)
-	if len(x.s.pushes.flight) != 0 {
+	if len(x.s.pushes.flight.all) != 0 {
 		t.Error("chunks of a rank that was moved are still in flight")
 	}
 	x.lost(ErrNotMine)
@@ -969,7 +969,7 @@ func TestRewound(t *testing.T) {
 	}
 	h := wire.Header{Kind: wire.Ack, Timeline: 1, Epoch: 10, Chunk: old[0].Chunk}
 	x.hear(h, nil)
-	if len(x.s.pushes.flight) != 0 || len(x.said(wire.Push)) != 0 {
+	if len(x.s.pushes.flight.all) != 0 || len(x.said(wire.Push)) != 0 {
 		t.Error("pushes of the past go on")
 	}
 	if _, err := x.s.Push(Contribution{Rank: 0, Step: 1, Grad: make([]float32, 48)}, x.now); !errors.Is(err, ErrNotMine) {
@@ -1034,8 +1034,8 @@ func TestRefused(t *testing.T) {
 	for _, code := range []wire.Code{wire.ErrBusy, wire.ErrAhead, wire.ErrBadCRC, wire.ErrNotOwner} {
 		x := pushing(t, nil)
 		x.fromShard(0, wire.Header{Kind: wire.Ack, Code: code}, nil)
-		if err := x.s.Err(); err != nil || len(x.s.pushes.flight) != 1 {
-			t.Errorf("%v: %v, %d in flight", code, err, len(x.s.pushes.flight))
+		if err := x.s.Err(); err != nil || len(x.s.pushes.flight.all) != 1 {
+			t.Errorf("%v: %v, %d in flight", code, err, len(x.s.pushes.flight.all))
 		}
 	}
 }

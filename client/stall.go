@@ -59,7 +59,7 @@ func (s *Session) untaken() readyWork {
 // awaitsLoan reports whether the parameters for r's next step cannot arrive, because the application keeps their memory.
 func (p *pulls) awaitsLoan(r *rankState) bool {
 	hasStep := p.ranks.asked(r) && r.known && r.next < p.plan.Steps && !p.stopsBefore(r.next)
-	return hasStep && p.vers[p.wants(r)%uint64(len(p.vers))].lent
+	return hasStep && p.vers[p.wants(r.next)%uint64(len(p.vers))].lent
 }
 
 // timeoutReport returns the message that tells the coordinator that the named process has timed out. It moves no rank.

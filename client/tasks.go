@@ -217,7 +217,7 @@ func (p *pushes) finishTask(t *chunkTask) {
 	if carrier.scope != t.scope {
 		return
 	}
-	if slices.ContainsFunc(t.members, func(c *contribution) bool { return !slices.Contains(p.flight, c) }) {
+	if slices.ContainsFunc(t.members, func(c *contribution) bool { return !p.flight.has(c) }) {
 		carrier.tasks[t.chunk] = taskUnasked
 		return
 	}
