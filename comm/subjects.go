@@ -43,6 +43,13 @@ func BoardSubject(job, submission, reader, from string) string {
 // boards cover it.
 func LastSaveSubject(job, from string) string { return BoardSubject(job, "last", "launchers", from) }
 
+// SeedSubject returns the subject on which the launcher from asks the one that has started the cluster for the run's
+// seed. The permissions for boards cover it.
+func SeedSubject(job, from string) string { return BoardSubject(job, "seed", "launchers", from) }
+
+// SeedReplySubject returns the subject of the reply to that request. A worker's credentials allow no other inbox.
+func SeedReplySubject(job, to string) string { return BoardSubject(job, "seed-reply", "launchers", to) }
+
 // ParamsSubject returns the subject on which shards broadcast parameters to all workers.
 func ParamsSubject(job string) string { return "tb." + job + ".params" }
 

@@ -29,7 +29,7 @@ var contents = []chapter{
 		{"pytorch.md", "Train a PyTorch model", 1350, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
 		{"ddp.md", "Coming from DDP", 1200, "How do I port a script for DDP, torchrun or FSDP2?"},
 		{"frameworks.md", "Frameworks", 2100, "How do I use Hugging Face's `Trainer`, Lightning, Accelerate, JAX or numpy?"},
-		{"restarts.md", "Restarts", 2000, "How does my script survive a restart, keep its own state, and recover from a hang?"},
+		{"restarts.md", "Restarts", 2200, "How does my script survive a restart, keep its own state, and recover from a hang?"},
 		{"evaluation.md", "Evaluation", 750, "How do the processes share validation?"},
 		{"optimizers.md", "Optimizers", 1200, "Which optimizers and schedules work, and where do they run? Can I use my own?"},
 		{"performance.md", "Performance and memory", 1800, "Why is my run slow? How much memory and disk do I need? How do I use GPUs, bfloat16 and compression?"},

@@ -51,7 +51,7 @@ class Arguments(WithCluster):
         model, twin = network(), network()
         opt = self.optimizer(model, "clip", rule="sgd", lr=0.1, steps=8, ranks=2, clip=0.5)
         plain = torch.optim.SGD(twin.parameters(), lr=0.1)
-        for x, y in opt.loader(dataset(), batch_size=8):
+        for x, y in opt.loader(dataset(), batch_size=8, seed=0):
             backward(twin, x, y)
             if opt.unit[0] == 1:
                 for p in twin.parameters():
@@ -80,7 +80,7 @@ class Arguments(WithCluster):
         model = network()
         twin = copy.deepcopy(model)
         opt, plain = self.optimizer(model, "groups", steps=10, param_groups=configure(model).param_groups, fused=True), configure(twin)
-        for x, y in opt.loader(dataset(), batch_size=16):
+        for x, y in opt.loader(dataset(), batch_size=16, seed=0):
             for m, o in (model, opt), (twin, plain):
                 o.zero_grad()
                 backward(m, x, y)
@@ -98,7 +98,7 @@ class Arguments(WithCluster):
         model = network()
         opt = self.optimizer(model, "recorded", steps=3)
         with mock.patch.object(opt.session, "push", wraps=opt.session.push) as push:
-            for (x, y), recorded, given in zip(opt.loader(dataset()), (torch.tensor(7.0, requires_grad=True), None, 1), (None, None, 2)):
+            for (x, y), recorded, given in zip(opt.loader(dataset(), seed=0), (torch.tensor(7.0, requires_grad=True), None, 1), (None, None, 2)):
                 backward(model, x, y)
                 opt.record(loss=recorded)
                 opt.step(loss=given)

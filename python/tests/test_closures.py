@@ -187,7 +187,7 @@ class Rules(Base):
         model = network()
         w = flat(model.parameters()).double()
         opt = self.optimizer(model, rule="spider", period=1, normalized=False, lr=0.3, steps=4, ranks=3)
-        for x, y in opt.loader(DATA, batch_size=7):
+        for x, y in opt.loader(DATA, batch_size=7, seed=0):
             opt.step(lambda: functional.cross_entropy(model(x), y), examples=len(x))
         for _ in range(4):
             w = w - 0.3 * gradient(lambda w: loss_at(w, X, Y), w)
@@ -266,7 +266,7 @@ class Rules(Base):
         model = torch.nn.TransformerEncoderLayer(4, 2, 8, batch_first=True)
         before = flat(model.parameters())
         opt = self.optimizer(model, rule="adahessian", steps=1, ranks=1)
-        opt.seed_unit()
+        opt.seed_unit(0)
         opt.step(lambda: (model(X[:4, 0]) - X[4:8, 0]).pow(2).mean())
         self.assertFalse(torch.equal(before, flat(model.parameters())))
 
@@ -303,7 +303,7 @@ class Habits(Base):
         for options in ({"rule": "runge_kutta", "order": 4}, {"rule": "sam", "sync_perturbation": False}, {"rule": "oasis"}):
             model, draws = network(torch.nn.BatchNorm2d(2)), []
             opt = self.optimizer(model, steps=3, ranks=1, **options)
-            for x, y in opt.loader(DATA, batch_size=8):
+            for x, y in opt.loader(DATA, batch_size=8, seed=0):
                 twin, before = copy.deepcopy(model), len(draws)
                 twin(x)
 
@@ -320,7 +320,7 @@ class Habits(Base):
     def test_the_loop_never_sees_perturbed_parameters(self):
         model, seen = network(), {}
         opt = self.optimizer(model, rule="sam", steps=3)
-        for x, y in opt.loader(DATA, batch_size=8):
+        for x, y in opt.loader(DATA, batch_size=8, seed=0):
             seen.setdefault(opt.unit[1], []).append(tuple(flat(model.parameters()).tolist()))
             opt.step(lambda: functional.cross_entropy(model(x), y))
         self.assertEqual([(len(of), len(set(of))) for of in seen.values()], [(4, 1)] * 3)
@@ -330,7 +330,7 @@ class Habits(Base):
         before = functional.cross_entropy(model(X), Y)
         opt = tributary.ZerothOrder(model, directions=8, **self.options(rule="extragradient", lr=0.05, ranks=1, settings=None))
         self.addCleanup(opt.close)
-        for x, y in opt.loader(DATA, batch_size=50):
+        for x, y in opt.loader(DATA, batch_size=50, seed=0):
             opt.step(lambda: functional.cross_entropy(model(x), y))
         self.assertLess(functional.cross_entropy(model(X), Y), before)
 
@@ -386,7 +386,7 @@ class Processes(Base):
         def train(log, is_victim):
             model = network(torch.nn.BatchNorm2d(2), torch.nn.Dropout(0.2))
             opt = tributary.Optimizer(model, **options)
-            for x, y in opt.loader(data, batch_size=8):
+            for x, y in opt.loader(data, batch_size=8, seed=0):
                 def closure():
                     if is_victim and opt._due.step >= 5 and opt._due.phase == 1:
                         print("killed here", file=log)

@@ -24,6 +24,7 @@ IS_CHECKED = torch.__version__ >= private_names.SINCE["torch"]
 
 # The private names that need no contract, by the reason.
 EXEMPT = {
+    "the module with the launcher's seed": "_tributary_start",
     "of Python": "_args_from_interpreter_flags _asdict _current_frames _exit _getframe _initializing _inst _make",
     "of numpy, tqdm and datasets": "_rand _instances _distributed _ex_iterable",
     "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _per_second _tributary_length_reads _tributary_target _warned_ _write_rows",

@@ -23,7 +23,7 @@ DILOCO_UNDER_DDP = """
 for job, options, size in ("rounds", {}, "batch_size"), ("fragments", {"fragments": 1, "ranks": 2, "overlap": 0}, "global_batch"):
     inner = torch.optim.SGD(model.parameters(), lr=0.1)
     sync = tributary.DiLoCo(model, inner, job, every=2, steps=2, **options)
-    for inputs, labels in sync.loader(dataset, **{size: 8}):
+    for inputs, labels in sync.loader(dataset, seed=0, **{size: 8}):
         inner.zero_grad()
         torch.nn.functional.cross_entropy(model(inputs), labels).backward()
         inner.step()

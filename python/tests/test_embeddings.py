@@ -210,7 +210,7 @@ class LikeTorch(Case):
             opt = tributary.wrap(table, inner, "one-cycle", steps=10, settings={"shards": 1})
             self.addCleanup(opt.close)
             while not opt.ended:
-                opt.seed_unit()
+                opt.seed_unit(0)
                 table([1]).sum().backward()
                 want -= plain.param_groups[0]["lr"]
                 for x in (opt, plain, *schedulers):
@@ -309,7 +309,7 @@ class Loops(Case):
             with self.refused("without gradients", tributary.TributaryError):
                 opt.step()
             while not opt.ended:
-                opt.seed_unit()
+                opt.seed_unit(0)
                 (table([5, 5, 9]) * torch.tensor([3.0, 0])).sum().backward()
                 self.assertAlmostEqual(float(torch.nn.utils.clip_grad_norm_(table.parameters(), 100)), 45**0.5, 5)
                 opt.step()

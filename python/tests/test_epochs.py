@@ -287,7 +287,7 @@ class Epochs(Jobs):
             with self.assertRaisesRegex(TypeError, "opt.epochs"):
                 len(loader)
             self.assertEqual([len(self.accumulated(opt, model, loader, 1)) for _ in range(3)], [2, 0, 0])
-        self.assert_warned(lines, "torch.manual_seed(1) does not choose", "opt.epochs")
+        self.assert_warned(lines, "opt.epochs")
 
         opt = self.wrap(model, "epochs", steps=4)
         with warnings() as lines:

@@ -79,7 +79,7 @@ class Forked(unittest.TestCase):
 def finished(net, **options):
     """Returns the optimizer of a job with two ranks, after its one step."""
     opt = tributary.wrap(net, torch.optim.SGD(net.parameters(), lr=0.1), steps=1, ranks=2, **options)
-    for batch in opt.loader(examples(0), 4):
+    for batch in opt.loader(examples(0), 4, seed=0):
         opt.zero_grad()
         net(**batch)["loss"].backward()
         opt.step()
@@ -273,7 +273,7 @@ class OwnLoop(SameBits, Forked):
             net = Network(1 + divides)
             opt = tributary.wrap(net, torch.optim.SGD(net.parameters(), lr=0.1), steps=3, ranks=2, **options)
             with progress_in_log():
-                for batch in opt.loader(examples(0), 4):
+                for batch in opt.loader(examples(0), 4, seed=0):
                     opt.zero_grad()
                     net.train()(**batch)["loss"].backward()
                     opt.step()

@@ -118,7 +118,7 @@ class Loops(WithFaults):
         """The leader leaves between two epochs, so the other process repeats the end of the first one."""
         def work(model):
             opt = self.wrap(model, Halving(model), settings={"workers": 2}, steps=6)
-            for epoch, batches in opt.epochs(torch.zeros(6), 1):
+            for epoch, batches in opt.epochs(torch.zeros(6), 1, seed=0):
                 descend(model, opt, batches)
                 if epoch == 0 and not left:
                     both_ended.wait(180)  # Otherwise the other process might get the lead with its first pull.
@@ -188,7 +188,7 @@ class Loops(WithFaults):
             optimizer = LARS(model.parameters())
             opt = self.wrap(model, optimizer, steps=6, store=state, worker="only")
             scheduler = optim.lr_scheduler.StepLR(optimizer, 1, 0.5)
-            for epoch, batches in opt.epochs(torch.arange(4), 1):
+            for epoch, batches in opt.epochs(torch.arange(4), 1, seed=0):
                 for batch in batches:
                     opt.zero_grad()
                     model(int(batch), state["steps"]).backward()

@@ -369,7 +369,7 @@ class Exports(Case):
     def test_a_data_parallel_job_with_the_adapter_inside_another_module(self):
         model, nats = torch.nn.Sequential(self.adapted()), self.cluster().nats
         optimizer = tributary.wrap(model, torch.optim.SGD([p for p in model.parameters() if p.requires_grad], 0.1), "parallel", steps=3, nats=nats)
-        for _ in optimizer.loader(torch.utils.data.DataLoader(range(3))):
+        for _ in optimizer.loader(torch.utils.data.DataLoader(range(3)), seed=0):
             self.step(model, optimizer)
         self.model("parallel", "--adapters", "--nats", nats)
         self.assert_loads("parallel-adapter", model)

@@ -239,7 +239,7 @@ accelerator = accelerate.Accelerator(cpu=True)
 model = torch.nn.Linear(1, 1)
 opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=6)
 tributary.lead(opt, accelerator)
-for epoch, batches in opt.epochs(torch.arange(4.).view(4, 1), batch_size=1):
+for epoch, batches in opt.epochs(torch.arange(4.).view(4, 1), batch_size=1, seed=0):
     for x in batches:
         model(x).sum().backward()
         opt.step()

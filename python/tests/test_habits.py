@@ -2,7 +2,6 @@
 
 import logging
 import random
-import threading
 import unittest
 
 import numpy as np
@@ -65,7 +64,7 @@ class Habits(unittest.TestCase):
                 model = dropout()
                 torch.manual_seed(100 * i)
                 opt = self.optimizer(model, "random-" + job, steps=6, ranks=2)
-                for n, (x, y) in enumerate(opt.loader(Noisy(data), batch_size=16, num_workers=i)):
+                for n, (x, y) in enumerate(opt.loader(Noisy(data), batch_size=16, num_workers=i, seed=0)):
                     if n == part:
                         break
                     self.turn(opt, model, x, y)
@@ -73,7 +72,7 @@ class Habits(unittest.TestCase):
                 opt.close()
             while not opt.ended:
                 opt = self.optimizer(model, "random-" + job)
-                for x, y in opt.loader(Noisy(data), batch_size=16):
+                for x, y in opt.loader(Noisy(data), batch_size=16, seed=0):
                     self.turn(opt, model, x, y)
             models.append(flat(model))
         self.assertTrue(torch.equal(*models))
@@ -92,7 +91,7 @@ class Habits(unittest.TestCase):
             while not opt.ended:
                 _ = opt.unit
                 if seeds:
-                    opt.seed_unit()
+                    opt.seed_unit(0)
                 self.turn(opt, model, x, y)
             logging.getLogger("tributary").removeHandler(handler)
             self.assertEqual(["opt.seed_unit()" in text for text in logs], [] if seeds else [True])
@@ -106,7 +105,7 @@ class Habits(unittest.TestCase):
         opt = self.optimizer(model, "late", steps=4)
         model.load_state_dict(model.state_dict())  # the same ones
         _ = opt.unit
-        batches = iter(opt.loader(data, batch_size=16))
+        batches = iter(opt.loader(data, batch_size=16, seed=0))
         self.turn(opt, model, *next(batches))
         before = flat(model).clone()
         opt = self.optimizer(model, "late")  # as in a restarted script, which loads its own checkpoint
@@ -285,7 +284,7 @@ class Habits(unittest.TestCase):
                 model = problem()[1]
                 opt = join(job, steps)
                 self.assertEqual((opt.steps, opt.unit[1]), (steps, 0 if steps == parts[0] else 3))
-                for x, y in opt.loader(data, batch_size=16):
+                for x, y in opt.loader(data, batch_size=16, seed=0):
                     self.turn(opt, model, x, y)
             models.append(flat(model))
         self.assertTrue(torch.equal(*models))
@@ -352,24 +351,6 @@ class Habits(unittest.TestCase):
             inner.step()
         torch.testing.assert_close(flat(model), flat(plain))
 
-    def test_processes_differ(self):
-        """A process with other data, batches or frozen layers than rank 0's is told."""
-        def run(size, n, frozen):
-            data, model = problem()
-            model = torch.nn.Sequential(torch.nn.Linear(8, 8), model)
-            torch.nn.init.constant_(model[0].weight.requires_grad_(False), frozen)
-            opt = tributary.Optimizer(model, "differ", rule="sgd", lr=0.1, steps=40, ranks=2, settings={"workers": 2}, nats=self.cluster.nats)
-            for x, y in opt.loader(torch.utils.data.Subset(data, range(n)), batch_size=size):
-                self.turn(opt, model, x, y)
-
-        with self.assertLogs("tributary", logging.WARNING) as logs:
-            other = threading.Thread(target=run, args=(8, 200, 2.0))
-            other.start()
-            run(16, 256, 1.0)
-            other.join()
-        for text in ("digest of frozen layers", "the batch size is", "the length of the data set is"):
-            self.assertEqual(sum(text in line for line in logs.output), 1)
-
     def test_place_with_tensors(self):
         """The state of a shuffling StatefulDataLoader has tensors."""
         class Shuffled:
@@ -391,7 +372,7 @@ class Habits(unittest.TestCase):
         for part in (2, 9):
             _, model = problem()
             opt = self.optimizer(model, "shuffled", steps=6)
-            for i, x in enumerate(opt.loader(Shuffled)):
+            for i, x in enumerate(opt.loader(Shuffled, seed=0)):
                 if i == part:
                     break
                 seen.append(x)

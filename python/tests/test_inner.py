@@ -42,7 +42,7 @@ class Inner(WithCluster):
     def loop(self, sync, model, optimizers, batches=None):
         """Returns the progress before each batch."""
         seen = []
-        for x, y in itertools.islice(sync.loader(dataset(), **{"global_batch" if hasattr(sync, "fragments") else "batch_size": 8}), batches):
+        for x, y in itertools.islice(sync.loader(dataset(), seed=0, **{"global_batch" if hasattr(sync, "fragments") else "batch_size": 8}), batches):
             seen.append(sync.progress)
             sync.record(loss=backward(model, x, y))
             for o in optimizers:
@@ -80,7 +80,7 @@ class Inner(WithCluster):
                 accelerator, model = accelerate.Accelerator(gradient_accumulation_steps=3, cpu=True), network()
                 model, inner = accelerator.prepare(model, torch.optim.SGD(model.parameters(), lr=0.01))
                 sync, batches = self.diloco(model, inner, "accelerate-" + form, **options), 0
-                for x, y in sync.loader(dataset(), **{"global_batch" if options else "batch_size": 8}):
+                for x, y in sync.loader(dataset(), seed=0, **{"global_batch" if options else "batch_size": 8}):
                     with accelerator.accumulate(model):
                         accelerator.backward((model(x) - y).pow(2).mean())
                         inner.step()
@@ -93,7 +93,7 @@ class Inner(WithCluster):
         inner = torch.optim.SGD(model.parameters(), lr=0.01)
         sync = self.diloco(model, inner, "mean-loss", steps=2)
         with mock.patch.object(sync.outer.session, "push", wraps=sync.outer.session.push) as push:
-            for i, (x, y) in enumerate(sync.loader(dataset())):
+            for i, (x, y) in enumerate(sync.loader(dataset(), seed=0)):
                 backward(model, x, y)
                 sync.record(loss=i, tokens=32)
                 inner.step()

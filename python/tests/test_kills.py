@@ -87,7 +87,7 @@ class Kills(unittest.TestCase):
             opt = tributary.Optimizer(model, job, lr=3e-3, steps=steps, ranks=3, nats=self.cluster.nats,
                                       settings={"checkpoint": {"every": 20}, "timeouts": {"worker": "1s", "retry": "150ms"}})
             print("child", opt.session._worker.process.pid, file=log)
-            for x, y in opt.loader(data):
+            for x, y in opt.loader(data, seed=0):
                 print("batch", *opt.unit, x.double().sum().item(), file=log)
                 if opt.unit[1] == steps - 1:
                     until(may_finish)
@@ -151,7 +151,7 @@ class Kills(unittest.TestCase):
             inner = torch.optim.AdamW(model.parameters(), lr=1e-3)
             sync = tributary.DiLoCo(model, inner, "rounds", every=5, steps=60, ranks=2, nats=self.cluster.nats,
                                     settings={"workers": 2, "timeouts": {"worker": "1s", "retry": "150ms"}})
-            for x, y in sync.loader(data):
+            for x, y in sync.loader(data, seed=0):
                 print("batch", *sync.outer.unit, file=log)
                 loss = torch.nn.functional.cross_entropy(model(x), y)
                 inner.zero_grad()
@@ -178,7 +178,7 @@ import sys; sys.path[:0] = {sys.path!r}
 import torch, test_kills, tributary
 data, model = test_kills.digits()
 opt = tributary.Optimizer(model, "left", steps=10**6, nats={self.cluster.nats!r})
-for x, y in opt.loader(data, num_workers=2):
+for x, y in opt.loader(data, num_workers=2, seed=0):
     print(opt.session._worker.process.pid, flush=True)
     model(x).sum().backward(); opt.step()
 """

@@ -76,7 +76,7 @@ def learn(job: str, seconds: float, dies: Optional[str] = None, width: int = 12,
 
     sync._parts.read = exchanged
     tributary.learner.SAVE_EVERY = 0.2
-    for x, y in sync.loader(DATA, global_batch=BATCH):
+    for x, y in sync.loader(DATA, global_batch=BATCH, seed=0):
         time.sleep(seconds)
         at("step")
         descend(model, inner, x, y)
@@ -88,7 +88,7 @@ def site(me: int, folder: str, nats: str) -> None:
     model, inner = make()
     ddp = torch.nn.parallel.DistributedDataParallel(model)
     sync, seen = join(ddp, inner, "site", nats=nats, group=torch.distributed.group.WORLD, steps=2, overlap=1), []
-    for x, y in sync.loader(DATA, global_batch=BATCH):
+    for x, y in sync.loader(DATA, global_batch=BATCH, seed=0):
         descend(ddp, inner, x, y)
         seen.append(plain.vector(model))
     torch.save(torch.stack(seen), f"{folder}/site-{me}")
@@ -185,7 +185,7 @@ class Learners(unittest.TestCase):
             model, inner = make()
             sync = join(model, inner, "leaves", nats=self.cluster.nats, save=file, every=300)
             self.assertEqual(sync.streams, [[rank, 5 * (life - 1)] for rank in range(RANKS)])
-            for x, y in itertools.islice(sync.loader(DATA, global_batch=BATCH), 5):
+            for x, y in itertools.islice(sync.loader(DATA, global_batch=BATCH, seed=0), 5):
                 descend(model, inner, x, y)
             until(lambda: "tokens/s" in self.cluster.ps("status", "leaves"))
             sync.close()
@@ -208,7 +208,7 @@ class Learners(unittest.TestCase):
         inner = torch.optim.AdamW(model.to(memory_format=torch.channels_last).parameters(), lr=0.01)
         sync = join(model, inner, "int4", nats=self.cluster.nats, encoding="int4", aggregate="rda", steps=15, overlap=1, momentum=0.3)
         schedule = torch.optim.lr_scheduler.LambdaLR(inner, lambda _: 1 - sync.progress)
-        for x, y in sync.loader(DATA, global_batch=48):
+        for x, y in sync.loader(DATA, global_batch=48, seed=0):
             descend(model, inner, x, y)
             schedule.step()
         self.assertLess(float(torch.nn.functional.mse_loss(model.eval()(X), DATA.tensors[1])), 0.2)
@@ -267,7 +267,7 @@ class Learners(unittest.TestCase):
         self.addCleanup(proxy.close)
         model, inner = make(72_000)
         sync = join(model, inner, "far", nats=proxy.nats, steps=1, overlap=0, encoding="int4", settings={"chunk": 65536})
-        for x, y in sync.loader(DATA, global_batch=BATCH):
+        for x, y in sync.loader(DATA, global_batch=BATCH, seed=0):
             descend(model, inner, x, y)
         self.assertLess(sum(n for _, n in proxy.down), 2.5 * 4 * len(plain.vector(model)), "want the first and the last model once")
 

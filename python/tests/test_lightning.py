@@ -448,7 +448,7 @@ class Lightning(Launch):
                 opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), job, steps=3)
                 tributary.lead(opt, framework)
                 stepper = accelerator.prepare(opt) if job == "a" else fabric.setup_optimizers(opt)
-                for x in opt.loader(torch.arange(8.0)[:, None], batch_size=2):
+                for x in opt.loader(torch.arange(8.0)[:, None], batch_size=2, seed=0):
                     model(x).sum().backward()
                     stepper.step()
                     name = f"{job}{opt.version}"

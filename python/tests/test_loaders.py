@@ -96,12 +96,10 @@ class Loaders(Jobs):
                              (DataLoader(DATA, sampler=Drawn(lambda _: random.Random().sample(range(21), 8))), "other batches each time")):
             for call in opt.epochs, opt.loader:
                 self.assertRaisesRegex(tributary.Invalid, text, call, loader, seed=0)
-        with warnings() as lines:
-            opt.epochs(DataLoader(DATA, shuffle=True, generator=torch.Generator()))
+        with self.assertRaisesRegex(tributary.Refused, "sampler that draws other batches"):
             for seed in 1, 2:
                 loader = DataLoader(DATA, 2, sampler=Drawn(lambda self: self.rng.sample(range(21), 8), rng=random.Random(seed)))
                 self.seen(lambda opt: opt.loader(loader, seed=0), job="unseeded", until=2)
-        self.assert_warned(lines, "generator does not choose", "manual_seed", "draws other batches here")
 
     def check_moving_rank(self, job, read, warns):
         """`read` gets the batches of the epoch, and returns what the loop iterates over."""

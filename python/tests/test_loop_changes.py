@@ -109,7 +109,7 @@ class Changes(Jobs):
                 self.addCleanup(opt.close)
                 with torch.autocast("cpu", torch.bfloat16, cache_enabled=cache):
                     while not opt.ended:
-                        opt.seed_unit()
+                        opt.seed_unit(0)
                         step(opt, model)
                 results.append(flat(model))
             self.assertTrue(torch.equal(*results), name)

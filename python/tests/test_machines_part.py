@@ -19,7 +19,7 @@ torch.manual_seed(0)
 data = torch.utils.data.TensorDataset(torch.randn(256, 32), torch.randn(256, 4))
 model = torch.nn.Sequential(torch.nn.Linear(32, 512), torch.nn.Dropout(0.1), torch.nn.Linear(512, 4))
 opt = tributary.Optimizer(model, rule="adamw", lr=0.01, steps=12)
-for x, y in opt.loader(data, batch_size=4):
+for x, y in opt.loader(data, batch_size=4, seed=0):
     opt.zero_grad()
     (model(x) - y).square().mean().backward()
     opt.step()

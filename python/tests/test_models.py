@@ -61,7 +61,7 @@ class Models(unittest.TestCase):
         return opt
 
     def train(self, opt, model, data, **options):
-        for x, y in opt.loader(data, batch_size=16, **options):
+        for x, y in opt.loader(data, batch_size=16, seed=0, **options):
             opt.zero_grad()
             loss_of(model, x, y).backward()
             opt.step()
@@ -74,7 +74,7 @@ class Models(unittest.TestCase):
         _, plain = problem()
         same = torch.optim.SGD([{"params": plain[0].parameters()}, {"params": plain[2].parameters(), "lr": 0.01, "momentum": 0.9}], lr=0.1)
         rates = []
-        for x, y in opt.loader(data, batch_size=16):
+        for x, y in opt.loader(data, batch_size=16, seed=0):
             rates.append([round(g["lr"], 5) for g in opt.param_groups])
             for g, h in zip(same.param_groups, opt.param_groups):
                 g["lr"] = h["lr"]
@@ -90,7 +90,7 @@ class Models(unittest.TestCase):
         opt = self.optimizer(model, "scheduler", steps=4)
         schedule = torch.optim.lr_scheduler.StepLR(opt, 1)
         with self.assertLogs("tributary", logging.WARNING) as logs:
-            for x, y in opt.loader(data, batch_size=16):
+            for x, y in opt.loader(data, batch_size=16, seed=0):
                 loss_of(model, x, y).backward()
                 opt.step()
                 schedule.step()
@@ -100,14 +100,14 @@ class Models(unittest.TestCase):
         """Several batches before a step are different ones, and the same ones again."""
         data, model = problem()
         opt, seen = self.optimizer(model, "accumulates", steps=4), []
-        for i, (x, y) in enumerate(opt.loader(data, batch_size=16)):
+        for i, (x, y) in enumerate(opt.loader(data, batch_size=16, seed=0)):
             seen.append(float(x.sum()))
             (loss_of(model, x, y) / 3).backward()
             if i % 3 == 2:
                 opt.step()
                 opt.zero_grad()
         self.assertEqual((len(seen), len(set(seen))), (12, 12))
-        loader = opt.loader(data, batch_size=16, accumulate=3)
+        loader = opt.loader(data, batch_size=16, accumulate=3, seed=0)
         self.assertEqual(seen, [float(data[loader.indices(0, s, k)][0].sum()) for s in range(4) for k in range(3)])
 
     def test_unusual_parameters(self):
@@ -141,7 +141,7 @@ class Models(unittest.TestCase):
         norm, ranks, means = model[1], 3, []
         opt = self.optimizer(model, "buffers", steps=3, ranks=ranks)
         start = norm.running_mean.clone()
-        for x, y in opt.loader(data, batch_size=16):
+        for x, y in opt.loader(data, batch_size=16, seed=0):
             if len(means) == ranks:
                 want = torch.stack(means).double().mean(0).float()
                 torch.testing.assert_close(norm.running_mean, want, rtol=1e-6, atol=1e-7)
@@ -161,7 +161,7 @@ class Models(unittest.TestCase):
         with mock.patch("torch.cuda.is_available", return_value=True):
             scaler = Scaler(init_scale=8.0)
         changed, scales = [], []
-        for i, (x, y) in enumerate(opt.loader(data, batch_size=16)):
+        for i, (x, y) in enumerate(opt.loader(data, batch_size=16, seed=0)):
             before = flat(model).clone()
             opt.zero_grad()
             scaler.scale(loss_of(model, x, y) * (float("inf") if i == 1 else 1)).backward()
@@ -186,7 +186,7 @@ class Models(unittest.TestCase):
         data, model = problem()
         opt = self.optimizer(model, "scaler-2", steps=2)
         before = flat(model).clone()
-        for i, (x, y) in enumerate(opt.loader(data, batch_size=16)):
+        for i, (x, y) in enumerate(opt.loader(data, batch_size=16, seed=0)):
             opt.zero_grad()
             (8 * loss_of(model, x, y)).backward()
             opt.grad_scale, opt.found_inf = torch.tensor(8.0), torch.tensor(float(i == 0))
@@ -219,7 +219,7 @@ class Models(unittest.TestCase):
         for part in (3, 100):  # the second worker goes on where the first one left
             _, model = problem()
             opt = self.optimizer(model, "streams", steps=4, ranks=2)
-            for i, number in enumerate(opt.loader(Numbers)):
+            for i, number in enumerate(opt.loader(Numbers, seed=0)):
                 if i == part * 2:
                     break
                 seen.append(number)
@@ -241,7 +241,7 @@ class Models(unittest.TestCase):
         every, overlap, mix, rounds = 4, 2, 0.25, 3
         sync = tributary.DiLoCo(model, inner, "overlap", every=every, steps=rounds, overlap=overlap, mix=mix, nats=self.cluster.nats)
         n = 0
-        for x, y in sync.loader(data, batch_size=16):
+        for x, y in sync.loader(data, batch_size=16, seed=0):
             inner.zero_grad()
             loss_of(model, x, y).backward()
             inner.step()
@@ -288,7 +288,7 @@ class Models(unittest.TestCase):
         last parameters are those to evaluate, and what `ps model` writes."""
         data, model = problem()
         opt = self.optimizer(model, "evaluation", rule="schedule_free_sgd", steps=6)
-        for x, y in opt.loader(data, batch_size=16):
+        for x, y in opt.loader(data, batch_size=16, seed=0):
             train = flat(model).clone()
             opt.eval()
             self.assertEqual(torch.equal(flat(model), train), opt.unit[1] == 0)
@@ -318,7 +318,7 @@ data, model = t.problem()
 if me: [p.data.zero_() for p in model.parameters()]  # takes the job's
 model = torch.nn.parallel.DistributedDataParallel(model)
 opt = tributary.Optimizer(model, "site", rule="sgd", lr=0.1, steps=5, ranks=2, group=dist.group.WORLD, nats={self.cluster.nats!r})
-for x, y in opt.loader(data, batch_size=8):
+for x, y in opt.loader(data, batch_size=8, seed=0):
     opt.zero_grad(); torch.nn.functional.cross_entropy(model(x), y).backward(); opt.step()
 print(t.flat(model).tolist()); opt.close()
 """
@@ -350,7 +350,7 @@ print(t.flat(model).tolist()); opt.close()
         inner, n = torch.optim.SGD(model.parameters(), lr=0.05), 0
         for _ in range(2):
             sync = tributary.DiLoCo(model, inner, "diloco-cell", every=2, steps=3, nats=self.cluster.nats)
-        for x, y in sync.loader(data, batch_size=16):
+        for x, y in sync.loader(data, batch_size=16, seed=0):
             inner.zero_grad()
             loss_of(model, x, y).backward()
             inner.step()

@@ -99,7 +99,7 @@ class Ported(Launch):
             model = torch.nn.Linear(1, 1)
             opt = tributary.Optimizer(model, "fails", steps=9)
             sys.kept = list(sys.modules.values())
-            for x in opt.loader(torch.ones(8, 1), 2):
+            for x in opt.loader(torch.ones(8, 1), 2, seed=0):
                 raise MemoryError
         """, start="")
         env = {**os.environ, "PYTHONPATH": str(ROOT / "python")}  # keeps the collections at the end

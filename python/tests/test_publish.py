@@ -40,7 +40,7 @@ def bits(tensors):
 
 
 def step(opt, model):
-    opt.seed_unit()
+    opt.seed_unit(0)
     tokens = torch.randint(32, (2, 9))
 
     def closure():

@@ -84,7 +84,7 @@ class Recipe(Jobs):
     def test_two_loaders(self):
         """Neither loader knows all examples of a step. One from which the script has only looked at a batch does not count."""
         def both(opt):
-            return (batch for batch, _ in zip(opt.loader(numbered(32), 4), opt.loader(numbered(64), 8)))
+            return (batch for batch, _ in zip(opt.loader(numbered(32), 4, seed=0), opt.loader(numbered(64), 8, seed=0)))
 
         def after_a_look(opt):
             next(iter(opt.loader(numbered(64), 8)))

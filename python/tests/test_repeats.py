@@ -115,7 +115,7 @@ class UnderTheLauncher(WithJobs):
 
     def test_data_set_that_differs(self):
         self.train(until=4)
-        self.train(DATA + 1)
+        self.train(DATA + 1, allow=["other-data"])
         self.assertRegex("".join(self.said("does not repeat")), "step 4 .* seed what the script draws")
         self.assertEqual(self.said("result differs"), [])
 

@@ -82,7 +82,7 @@ class MissingLoss(OnCluster):
                 inner = torch.optim.SGD(model.parameters(), lr=0.01)
                 with warnings_of_missing_loss() as lines:
                     sync = tributary.DiLoCo(model, inner, self.job(), every=2, steps=2, nats=self.cluster.nats, **options)
-                    for x in sync.loader(torch.ones(8, 2), **{"global_batch" if "fragments" in options else "batch_size": 2}):
+                    for x in sync.loader(torch.ones(8, 2), seed=0, **{"global_batch" if "fragments" in options else "batch_size": 2}):
                         inner.zero_grad()
                         loss = model(x).square().mean()
                         loss.backward()

@@ -179,7 +179,7 @@ class Run(Launch):
             data = torch.utils.data.TensorDataset(torch.randn(256, 4), torch.randn(256, 1))
             model = torch.nn.Sequential(torch.nn.Linear(4, 8), torch.nn.Dropout(0.2), torch.nn.Linear(8, 1))
             opt = tributary.Optimizer(model, "fit", rule="adamw", lr=0.01, steps=30, ranks=2)
-            for x, y in opt.loader(data, batch_size=8):
+            for x, y in opt.loader(data, batch_size=8, seed=0):
                 if opt.unit == (1, 12) and "kill" in sys.argv and not os.path.exists("killed"):
                     open("killed", "w").close()
                     os.kill(os.getpid(), signal.SIGKILL)
@@ -250,7 +250,7 @@ class Run(Launch):
             model = torch.nn.Linear(4, 1)
             inner = torch.optim.AdamW(model.parameters())
             learner = tributary.DiLoCo(model, inner, every=4, steps=100_000, fragments=1, settings={"timeouts": {"worker": "10m"}})
-            for i, (x,) in enumerate(learner.loader(torch.utils.data.TensorDataset(torch.ones(64, 4)), global_batch=8)):
+            for i, (x,) in enumerate(learner.loader(torch.utils.data.TensorDataset(torch.ones(64, 4)), global_batch=8, seed=0)):
                 inner.zero_grad(); model(x).sum().backward(); inner.step()
                 if i == 30:
                     print("at work")

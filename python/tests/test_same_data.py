@@ -30,7 +30,7 @@ class SameData(WithCluster):
         for job, encoding, own in ("same", "f32", True), ("same-int8", "int8", True), ("divided", "f32", False):
             def train(model):
                 opt = tributary.Optimizer(model, job, steps=4, ranks=2, recompute=False, settings={"workers": 2, "encoding": encoding}, nats=self.cluster.nats)
-                for x, y in self.own_batches() if own else opt.loader(dataset(), batch_size=8):
+                for x, y in self.own_batches() if own else opt.loader(dataset(), batch_size=8, seed=0):
                     opt.zero_grad()
                     backward(model, x, y)
                     opt.step()
@@ -53,7 +53,7 @@ class SameData(WithCluster):
             def train(model):
                 inner = torch.optim.SGD(model.parameters(), lr=0.01)
                 sync = tributary.DiLoCo(model, inner, job, every=4, steps=4, ranks=2, settings={"workers": 2, "chunk": 8}, nats=self.cluster.nats, **options)
-                for i, (x, y) in enumerate(self.own_batches() if own else sync.loader(dataset(), global_batch=16)):
+                for i, (x, y) in enumerate(self.own_batches() if own else sync.loader(dataset(), global_batch=16, seed=0)):
                     inner.zero_grad()
                     backward(model, x, y)
                     inner.step()

@@ -44,7 +44,7 @@ class Shadow(unittest.TestCase):
         versions: list[list[float]] = []
         with tributary.follow(other, "job", nats=self.cluster.nats) as follower:
             while not opt.ended:
-                opt.seed_unit()
+                opt.seed_unit(0)
                 self.assertEqual(opt.version, len(versions))
                 versions.append(values(model))
                 moved = opt.version // 3 * 3
@@ -71,7 +71,7 @@ class Shadow(unittest.TestCase):
         opt = self.optimizer(model, settings={"optimizer": {"shadow": {"rate": 0.25}}})
         mean = torch.tensor(values(model))
         while not opt.ended:
-            opt.seed_unit()
+            opt.seed_unit(0)
             trained = values(model)
             mean = mean.lerp(torch.tensor(trained), 0.25)
             opt.eval()

@@ -333,15 +333,19 @@ class Mistakes(Workers):
             with self.assertLogs("tributary") as logs:
                 logging.getLogger("tributary").info("Not every process warns.")
                 opt = self.wrap(model, job, ranks=2, steps=steps, settings={"workers": workers})
-                train(model, opt, opt.loader(TOKENS, size, seed=seed))
+                try:
+                    train(model, opt, opt.loader(TOKENS, size, seed=seed))
+                except (tributary.Refused, tributary.Stopped) as e:
+                    logs.output.append(repr(e))
             return "\n".join(logs.output)
 
         ddp = torch.nn.parallel.DistributedDataParallel
         said = "".join(self.finish(self.start(2, work, "sizes", shard, 0, 2) + self.start(1, work, "sizes", shard, 0, 2)))
         self.assertRegex(said, "rank 0: the size of the process group, on which a rank's batch depends, is [12] here and [12] there; want")
         said = "".join(self.finish(self.start(2, work, "others", ddp, 0, 2) + self.start(2, work, "others", ddp, 1, 3)))
-        self.assertRegex(said, "the digest of frozen layers is .* the batch size is .* the loader's seed is . here and . there; want")
-        said = "".join(self.finish(self.start(1, work, "others", shard, 0, 2, 2, 4)))
+        self.assertRegex(said, "Refused.*the digest of frozen layers is .* the batch size is .* seed is . here and . there")
+        self.finish(self.start(2, work, "later", ddp, 0, 2, 1))
+        said = "".join(self.finish(self.start(1, work, "later", shard, 0, 2, 1, 4)))
         self.assertRegex(said, "a group of 1 processes continues rank 0 from one of 2")
 
 

@@ -26,7 +26,7 @@ class Learners(Groups):
                                 **{"every": 8, "fragments": 2, "steps": 3, "ranks": 2, "lr": 1, "momentum": 0, **options})
 
     def steps(self, model, inner, sync, count=None):
-        return train(model, inner, itertools.islice(sync.loader(TOKENS, global_batch=12), count))
+        return train(model, inner, itertools.islice(sync.loader(TOKENS, global_batch=12, seed=0), count))
 
     def of_job(self, job):
         model = llama(seed=9)
@@ -38,7 +38,7 @@ class Learners(Groups):
         def run(job, model, loader, **options):
             inner = adamw(model)
             sync = self.join(model, inner, job, every=2, steps=2, lr=0.7, momentum=0.9, **options)
-            for x in sync.loader(TOKENS, **loader):
+            for x in sync.loader(TOKENS, seed=0, **loader):
                 inner.zero_grad()
                 loss_of(model, x).backward()
                 if not hasattr(model, "module"):  # an evaluation leaves gathered parameters

@@ -98,7 +98,7 @@ class Stop(unittest.TestCase):
             torch.nn.init.eye_(model.weight)
             opt = tributary.Optimizer(model, job=job, rule="sam", rho=0.2, lr=0.1, steps=6, nats=self.cluster.nats)
             with contextlib.closing(opt), contextlib.suppress(ZeroDivisionError):
-                for x, y in opt.loader(data, batch_size=4):
+                for x, y in opt.loader(data, batch_size=4, seed=0):
                     def closure():
                         if (opt._due.step, opt._due.phase) == (fails_at, 0):
                             self.weights = model.weight.detach().numpy().ravel().copy()

@@ -25,7 +25,7 @@ def problem():
 def train(nats, job, steps, ranks):
     data, model = problem()
     opt = tributary.Optimizer(model, job, rule="adamw", lr=3e-3, steps=steps, ranks=ranks, nats=nats)
-    for x, y in opt.loader(data, batch_size=16):
+    for x, y in opt.loader(data, batch_size=16, seed=0):
         loss = torch.nn.functional.cross_entropy(model(x), y)
         opt.zero_grad()
         loss.backward()
@@ -69,7 +69,7 @@ class Torch(unittest.TestCase):
         inner = torch.optim.SGD(model.parameters(), lr=0.05)
         sync = tributary.DiLoCo(model, inner, "diloco", every=every, steps=rounds, ranks=ranks, nats=self.cluster.nats)
         schedule = torch.optim.lr_scheduler.StepLR(inner, 1000)
-        for x, y in sync.loader(data, batch_size=16):
+        for x, y in sync.loader(data, batch_size=16, seed=0):
             inner.zero_grad()
             torch.nn.functional.cross_entropy(model(x), y).backward()
             inner.step()
@@ -107,7 +107,7 @@ class Torch(unittest.TestCase):
         for method in ("fork", "spawn"):
             opt = tributary.Optimizer(model, f"loader-{method}", steps=5, ranks=1, nats=self.cluster.nats)
             n = 0
-            for x, y in opt.loader(data, batch_size=16, num_workers=2, multiprocessing_context=method):
+            for x, y in opt.loader(data, batch_size=16, num_workers=2, multiprocessing_context=method, seed=0):
                 opt.zero_grad()
                 torch.nn.functional.cross_entropy(model(x), y).backward()
                 opt.step()

@@ -45,7 +45,7 @@ class Zeroth(unittest.TestCase):
             data, model = problem()
             model = torch.nn.Sequential(torch.nn.BatchNorm1d(8), torch.nn.Dropout(0.1), model)
             opt = self.join(model, encoding, lr=0.1, directions=4, ranks=2, steps=80, settings={"encoding": encoding})
-            for x, y in opt.loader(data):
+            for x, y in opt.loader(data, seed=0):
                 opt.step(lambda: torch.nn.functional.cross_entropy(model(x), y))
             x, y = data[:]
             self.assertGreater(float((model.eval()(x).argmax(1) == y).float().mean()), 0.8)

@@ -141,7 +141,7 @@ def set_value(t: torch.Tensor, x: torch.Tensor) -> None:
 def digest(tensors: Named, site: Any = None) -> str:
     """A few letters that tell other values apart, from a sample of each whole tensor. Sharded tensors need all processes of the site.
 
-    It serves only warnings, so it is empty if it cannot be computed."""
+    It serves only checks, so it is empty if it cannot be computed."""
     sharded = {name: t for name, t in sorted(tensors.items()) if is_sharded(t)}
     gathered = {name: [site.sample(t.detach(), _stride(t))] if is_dense(t._local_tensor) else [] for name, t in sharded.items()}
     return guarded(_hash_of_samples, otherwise="")(tensors, gathered)

@@ -66,11 +66,9 @@ class Common:
         state = load(data)
         return state["place"] if isinstance(state, dict) and "tributary.common" in state else state
 
-    def differs(self, session: Any, step: int) -> str:
-        """What differs from the process with rank 0, in words; empty if nothing does."""
-        if step % EVERY != 1 or not self.mine:
-            return ""
+    @staticmethod
+    def of_leader(session: Any, step: int) -> dict:
+        """What the process with rank 0 has sent with its push before a step."""
         data = session.state(0, step)
         theirs = load(data) if data else {}
-        theirs = theirs.get("tributary.common", {}) if isinstance(theirs, dict) else {}
-        return ", ".join(f"{what} is {x} here and {theirs[what]} there" for what, x in self.mine.items() if theirs.get(what, x) != x)
+        return theirs.get("tributary.common", {}) if isinstance(theirs, dict) else {}

@@ -31,6 +31,14 @@ FINDINGS = {
         "`wrap` leaves the update to the servers. Hooks on its result run for each rank, and other code does not run.",
     ),
     "weight-write": ("The loop writes to a parameter, and the servers cannot repeat that.", "The write is dropped."),
+    "other-data": (
+        "A process has another data set, batch size, seed or sampler than the others, or than before a restart.",
+        "Each process takes its ranks' batches from its own data.",
+    ),
+    "other-weights": (
+        "A process has other frozen weights than the others, or than before a restart.",
+        "Each process computes with its own.",
+    ),
     "unfrozen": ("A parameter that was frozen at `wrap` gets a gradient.", "The parameter is not trained."),
 }
 

@@ -43,6 +43,7 @@ class Due:
     begun: Optional[int] = None  # the last turn that `Loop.begin` has prepared
     stop_at: Optional[int] = None  # the step at which the script has called stop()
     end: Optional[Done] = None  # the reason why nothing is due any more
+    closed: bool = False  # whether this process has left the job
     unled: Optional[int] = None  # the first step of an epoch, if this process did not end the previous one as leader
     turns_back: bool = False  # whether the loop is leaving that epoch only because of `owes_epoch_end`
 

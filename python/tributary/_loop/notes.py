@@ -18,6 +18,8 @@ class Notes:
         self._due = member.due
         self.untrained = untrained
         self.common = Common(dict(untrained))
+        self.program: dict[str, str] = {}  # describes the data and the frozen weights for the rank's next process
+        self._earlier: dict[int, dict[str, str]] = {}  # by rank, that of its previous process
         self.place: Optional[Callable[[int], object]] = None  # returns a rank's place in a stream of data
         self._of: dict[int, dict] = {}
         self._unread: set[int] = set()
@@ -40,7 +42,9 @@ class Notes:
             self._extended.pop(rank, None)
             stored = self._member.ask(lambda session: notes_in(session.state(rank, step))) if step else {}
             notes = self._of[rank] = self._of.get(rank, {}) if stored is None else stored
+            self._earlier[rank] = notes.pop("program", {})
             if notes.get("steps", self._member.steps) != self._member.steps:
+                self._earlier[rank] = {}
                 self._extended[rank] = step, notes.pop("orders", {})
             size = self._member.site.size
             if notes.get("processes", size) != size:
@@ -54,6 +58,11 @@ class Notes:
                 )
             notes.update(steps=self._member.steps, processes=size)
         return self._of[rank]
+
+    def earlier_program(self) -> dict[str, str]:
+        """Returns `program` of the process from which this one has the due rank, unless the job has got more steps."""
+        self.of_rank()
+        return self._earlier[self._due.rank]
 
     def extended_at(self, step: int) -> bool:
         """Reports whether the job had finished at a step, and was then given more steps."""
@@ -78,7 +87,10 @@ class Notes:
     def pack(self) -> Optional[bytes]:
         """Returns the state that the due rank's push carries."""
         rank = self._due.rank
-        return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, self._of.get(rank))
+        notes = self._of.get(rank)
+        if notes and self.program:
+            notes = {**notes, "program": self.program}
+        return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, notes)
 
 
 def notes_in(data: Optional[bytes]) -> Optional[dict]:

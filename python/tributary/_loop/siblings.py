@@ -62,6 +62,10 @@ class Siblings(threading.local):
             other.member.worker.while_waiting = _Watch(self, other)
         self.note()
 
+    def tensor_ids(self) -> set[int]:
+        """Returns the ids of the tensors that the running jobs train."""
+        return {id(t) for loop in self._open() if not loop.due.ended for t in loop.tensors.all}
+
     def later(self, loop: Loop) -> list[Loop]:
         """Returns the optimizers of running jobs that joined after this one."""
         found = self._open()

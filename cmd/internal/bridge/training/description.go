@@ -41,6 +41,7 @@ type Description struct {
 	PEFT          *job.PEFTAdapter  `json:"peft_adapter"`  // becomes [job.Record.PEFT]
 	ScriptFolder  string            `json:"script_folder"` // becomes [job.Record.Folder]
 	LaunchRanks   int               `json:"launch_ranks"`  // becomes [job.Record.LaunchRanks]
+	Seeds         job.ScriptSeeds   `json:"seeds"`         // becomes [job.Record.Seeds]
 	loopCode
 }
 

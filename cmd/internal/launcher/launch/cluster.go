@@ -150,6 +150,7 @@ func (l *launcher) startCluster(ctx context.Context) error {
 		return err
 	}
 	r.servers = serversAt(r.link)
+	l.offerSeed()
 	if r.auth, err = r.link.Authority(ctx); err != nil {
 		return err
 	}

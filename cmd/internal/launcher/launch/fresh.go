@@ -51,7 +51,7 @@ func (l *launcher) beginFresh() error {
 	if len(others) > 0 {
 		l.out.say("--fresh keeps %s in %s; to start such a job over, name it with --job", jobList(others), c.Dir)
 		l.outdated = own
-		return nil
+		return os.RemoveAll(c.seedPath())
 	}
 	if err := errors.Join(removeAtOnce(filepath.Join(c.Dir, clusterDir)), machines.ForgetMet(c.Dir)); err != nil {
 		return fmt.Errorf("--fresh: %w", err)

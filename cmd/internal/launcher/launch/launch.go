@@ -175,6 +175,7 @@ type launcher struct {
 	drill    drill
 	outdated []string // the jobs that --fresh has yet to delete
 	saves    *saveExchange
+	seed     atomic.Uint32 // the [runSeed], or 0 until it is known
 	// connected is set when the journal of a Python script says that it connects to the cluster.
 	connected atomic.Bool
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
@@ -253,9 +254,12 @@ func (l *launcher) connect(ctx context.Context) error {
 			return err
 		}
 		l.out.say("%s for the cluster at %s", processCount(c.Nproc), c.At())
-		return nil
+		return l.askForSeed(ctx)
 	}
 	if err := l.startCluster(ctx); err != nil {
+		return err
+	}
+	if err := l.chooseSeed(ctx); err != nil {
 		return err
 	}
 	if !c.EOF {

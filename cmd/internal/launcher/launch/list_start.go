@@ -130,7 +130,11 @@ func (m *listed) connectToStore(ctx context.Context) error {
 	if m.cmd.MinMachines > 0 {
 		defer m.standIn(ctx)()
 	}
-	return m.system.connect(ctx, m.cluster, m.log)
+	if err := m.system.connect(ctx, m.cluster, m.log); err != nil {
+		return err
+	}
+	m.offerSeed()
+	return nil
 }
 
 // brokerOptions returns the options with which this machine runs the broker of a place.

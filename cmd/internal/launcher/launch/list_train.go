@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -36,6 +37,7 @@ func (m *listed) train(ctx context.Context, command []string) error {
 	defer cancel()
 	own := &scripts{halt: halt, inTime: inTime}
 	m.exchangeSaves()
+	m.seed.Store(uint32(cmp.Or(m.storedSeed(ctx), seedOf(m.plan.Run, m.cmd.Job))))
 	// A script that comes too late would overwrite the results. It waits, because the others may begin another job.
 	tooLate := m.late && m.trainingIsOver(ctx)
 	if tooLate {

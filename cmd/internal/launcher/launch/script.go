@@ -148,7 +148,11 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		end(errors.Join(err, watcher.close(ctx)))
 		return ended
 	}
+	env = l.withSeed(env, watcher.folder)
 	run := func(work context.Context, p *process, further ...string) error {
+		if err := writeStartFile(watcher.folder); err != nil {
+			return fmt.Errorf("%w: set TMPDIR to a writable folder", err)
+		}
 		err := l.system.runScript(work, p, command, slices.Concat(env, l.cmd.ownVariables(p.index), l.brokerVariables(), p.begin(), further))
 		// A script that handles SIGTERM may exit with any status.
 		l.saves.noteExit(p, work.Err() == nil && (err == nil || ctx.Err() == nil && !wasKilled(err)))

@@ -30,6 +30,8 @@ type servers interface {
 	announce(subject string, data []byte)
 	// listen calls receive with each such message that matches the pattern, until the connection ends.
 	listen(pattern string, receive func(subject string, data []byte))
+	// answer replies to each request that matches the pattern, until the connection ends.
+	answer(pattern string, reply func() string)
 }
 
 // natsServers implements [servers] over NATS.
@@ -62,6 +64,11 @@ func (s natsServers) announce(subject string, data []byte) { _ = s.nc.Publish(su
 
 func (s natsServers) listen(pattern string, receive func(subject string, data []byte)) {
 	_, _ = s.nc.Subscribe(pattern, func(m *nats.Msg) { receive(m.Subject, m.Data) }) // It fails only if the connection has ended.
+}
+
+func (s natsServers) answer(pattern string, reply func() string) {
+	// The asking side reports a missing reply.
+	_, _ = s.nc.Subscribe(pattern, func(m *nats.Msg) { _ = m.Respond([]byte(reply())) })
 }
 
 // stopJob is [follow.StopJob].

@@ -83,3 +83,5 @@ func (l memoryLink) listen(pattern string, receive func(string, []byte)) {
 		}
 	}()
 }
+
+func (memoryLink) answer(string, func() string) {}

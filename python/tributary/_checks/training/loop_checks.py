@@ -25,7 +25,8 @@ from .outsiders import Outsiders
 from .overflows import Overflows
 from .recipe import Recipe
 from .repeats import RepeatCheck
-from .workers import EarlierStart, OtherWorkers, SharedGPU
+from .same_program import SameProgram
+from .workers import EarlierStart, SharedGPU
 
 EVENTS = [name for name in vars(Check) if not name.startswith("_")]
 
@@ -37,7 +38,7 @@ class LoopChecks(Check):
         self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes, rates: Rates
     ) -> None:
         self.backward_steps = BackwardSteps(member, tensors)
-        self.unseeded = UnseededUnits(member, description, tensors)
+        self.program = SameProgram(member, notes)
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
         self.streams = CoarseState(member, description)
@@ -49,7 +50,7 @@ class LoopChecks(Check):
             EvaluatedWeights(member, tensors),
             Habits(member, tensors, rates),
             SyncedBatchNorms(member, tensors.model),
-            self.unseeded,
+            UnseededUnits(member, description, tensors),
             _made(GradientCheck, member, tensors.named_parameters),
             GroupGradients(member, tensors),
             Overflows(member),
@@ -60,7 +61,7 @@ class LoopChecks(Check):
             ConstantBase(member, tensors),
             _made(LargeIntegers, member, tensors),
             Conversions(member, tensors.named_parameters),
-            OtherWorkers(member, notes),
+            self.program,
             _made(Mixing, member, tensors, description.options["settings"]),
             _made(Outsiders, member, tensors.all),
             self.recipe,

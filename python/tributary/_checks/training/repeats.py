@@ -22,7 +22,7 @@ from ..._loop.member import Member
 from ..checksums import checksum_of
 from .check import Check
 from .drill import why_unrepeatable
-from .untrained import SEED_ADVICE
+from .untrained import SEED_ADVICE, UNSAVED
 
 log = logging.getLogger("tributary")
 
@@ -62,8 +62,8 @@ class RepeatCheck(Check):
         self._job = member.job, member.steps, member.ask(lambda session: session._submission)
         self._noted: dict[str, int] = {}  # the last turn in which each source has yielded a batch
         self._paths: dict[tuple[str, int], str] = {}  # by source and rank
-        if untrained and member.session is not None:
-            guarded(self._compare_untrained)(untrained)
+        if UNSAVED in untrained and member.session is not None:  # `SameProgram` compares the frozen weights.
+            guarded(self._compare_untrained)({UNSAVED: untrained[UNSAVED]})
 
     def _compare_untrained(self, digests: dict[str, str]) -> None:
         path = run_folder.path_of("untrained", self._job, os.environ.get("TRIBUTARY_LOCAL_RANK"))

@@ -2,6 +2,7 @@
 
 from ..._loop.description import JobDescription
 from ..._loop.sharded import AnySite
+from ..._loop.siblings import siblings
 from ...model import digest, own_name
 from ..samples import can_sample
 
@@ -16,5 +17,7 @@ def digests_of(description: JobDescription, site: AnySite) -> dict[str, str]:
     known = {id(t) for t in (*roles.buffers.values(), *roles.kept.values())}
     buffers = description.model.named_buffers()
     unsaved = {own_name(name): t for name, t in buffers if id(t) not in known and can_sample(t) and t.numel()}
-    digests = {what: digest(tensors, site) for what, tensors in ((FROZEN, roles.kept), (UNSAVED, unsaved)) if tensors}
+    elsewhere = siblings.tensor_ids()  # Their values depend on the step of another job.
+    frozen = {name: t for name, t in roles.kept.items() if id(t) not in elsewhere}
+    digests = {what: digest(tensors, site) for what, tensors in ((FROZEN, frozen), (UNSAVED, unsaved)) if tensors}
     return {what: text for what, text in digests.items() if text}

@@ -11,11 +11,8 @@ from ..._base.guard import guarded
 from ..._loop.description import JobDescription
 from ..._loop.due import Assignment
 from ..._loop.member import Member
-from ..._loop.notes import Notes
 from ..._loop.tensors import ModelTensors
-from ...ranks import EVERY
 from .check import Check, UnguardedCheck
-from .untrained import SEED_ADVICE
 
 
 class EarlierStart(UnguardedCheck):
@@ -49,35 +46,6 @@ class EarlierStart(UnguardedCheck):
                 member.job,
                 "optimizer state and parameters" if same else "parameters",
                 ", and give every worker the same seed or weights" if member.session._waits_for_others else "",
-            )
-
-
-class OtherWorkers(UnguardedCheck):
-    """Warns now and then if this worker has other data, frozen layers or processes than the one with rank 0."""
-
-    def __init__(self, member: Member, notes: Notes) -> None:
-        self._member = member
-        self._due = member.due
-        self._notes = notes
-
-    def beginning(self, late: bool) -> None:
-        if self._member.site.size == 1:
-            self._compare()
-
-    def sending(self) -> None:
-        if self._member.site.size > 1:
-            self._compare()
-
-    def _compare(self) -> None:
-        if 0 in self._due.ranks or self._due.step % EVERY != 1 or self._due.replays:
-            return
-        difference = self._member.ask(lambda session: guarded(self._notes.common.differs)(session, self._due.step))
-        if difference:
-            self._member.warn(
-                "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere%s",
-                self._member.job,
-                difference,
-                f", and {SEED_ADVICE}" if any(what in difference for what in self._notes.untrained) else "",
             )
 
 
