@@ -47,6 +47,28 @@ for fold in "ab":
     print("held", fold, held.indices, model[0].weight.tolist(), model[2].weight.tolist())
 """
 
+OWN_BATCHES = """
+import itertools, sys, torch, tributary
+
+kind, shuffle = sys.argv[1:]
+x = torch.arange(64.0)[:, None]
+order = torch.randperm(64)
+model = torch.nn.Sequential(torch.nn.Linear(1, 8), torch.nn.Dropout(), torch.nn.Linear(8, 1))
+opt = torch.optim.SGD(model.parameters(), lr=1e-4)
+if kind == "wrap":
+    job = opt = tributary.wrap(model, opt, steps=12, recompute=False, settings={"workers": 2})
+else:
+    job = tributary.DiLoCo(model, opt, every=2, fragments=2, quorum=2, steps=12, ranks=2, settings={"workers": 2, "chunk": 8})
+if shuffle == "after":
+    order = torch.randperm(64)
+for rows in itertools.cycle(order.split(64 if shuffle == "fixed" else 4)):
+    opt.zero_grad()
+    model(x[rows]).mean().backward()
+    opt.step()
+    if job.ended:
+        break
+"""
+
 
 def printed(name, out):
     return re.findall(rf"^\[\d+\] {name} (.*)$", out, re.M)
@@ -102,13 +124,26 @@ while not os.path.exists("go"):
         self.finish(first)
 
     def test_site_gets_no_known_seed(self):
-        call = "import contextlib\nwith contextlib.suppress(Exception):\n    {}('study', None)\ndraw('site')"
-        for name, known in ("tributary.run_client", 2), ("getattr(tributary, 'run_client')", 1):
-            self.script(DRAWS + call.format(name))
-            out = self.run_to_end("-n", "2", "fit.py")
-            self.assertEqual(len(set(printed("before", out))), known, out)
-            for numbers in list(zip(*map(str.split, printed("site", out))))[:2]:
-                self.assertEqual(len(set(numbers)), 2, out)
+        text = """
+import contextlib
+noise = np.random.default_rng(np.random.randint(2**31))
+with contextlib.suppress(BaseException):
+    {}("study", None)
+print("site", noise.random(), random.random())
+"""
+        for name, starts in ("tributary.run_client", 2), ("getattr(tributary, 'run_client')", 4):
+            self.script(DRAWS + text.format(name))
+            out = self.run_to_end("-n", "2", "--max-restarts", "0", "fit.py")
+            self.assertEqual(len(printed("before", out)), starts, out)
+            self.assertEqual(len(set(" ".join(printed("site", out)).split())), 4, out)
+
+    def test_own_batches_from_one_shuffle_are_refused(self):
+        self.script(OWN_BATCHES, start="")
+        for kind in "wrap", "learner":
+            out = self.run_to_end("-n", "2", "--fresh", "fit.py", kind, "before", code=1)
+            self.assertRegex(out, "refused.*its first 8 are those of another process.*same-batches")
+        for order in "after", "fixed":
+            self.run_to_end("-n", "2", "--fresh", "fit.py", "wrap", order)
 
     def test_unseeded_folds_are_equal_in_all_processes_after_a_kill(self):
         self.script(SPLIT, start="")

@@ -16,6 +16,7 @@ FINDINGS = {
         "Only those of its first process count.",
     ),
     "overflows": ("A `GradScaler` has dropped 50 gradients of one rank in a row.", "The job trains without them."),
+    "same-batches": ("A loop draws its own batches, and another process draws the same ones.", "Both count."),
     "second-pass": ("The loop iterates over an epoch's batches again.", "That pass is empty."),
     "step-in-backward": ("`step()` runs within `backward()`, before all gradients exist.", "Each call is a step."),
     "sync-batch-norm": (

@@ -5,9 +5,9 @@ import os
 import re
 import sys
 
-from . import script_files
+from . import run_folder, script_files
 
-_SEEDS_UNITS = re.compile(r"\.(loader|epochs|seed_unit)\b")
+_SEEDS_UNITS = re.compile(r"\.(loader|epochs|seed_unit)\(")
 _TRAINERS = ("tributary.hf", "tributary.lightning")
 
 _start = sys.modules.get("_tributary_start")
@@ -22,6 +22,20 @@ def seeds_units() -> bool:
     if any(name in sys.modules for name in _TRAINERS):
         return True
     return any(_SEEDS_UNITS.search(text) for _, text in script_files.sources())
+
+
+def start_again_without() -> None:
+    """Lets the launcher restart a script that has the run's seed without it, since others know that seed.
+
+    New seeds would not be enough, because the script may have seeded generators of its own from the global ones.
+    """
+    if not SEED:
+        return
+    print("tributary: federated code must not have the run's seed, so the script starts again", file=sys.stderr)
+    for stream in sys.stdout, sys.stderr:
+        stream.flush()
+    run_folder.tell_launcher("wants no seed", "")
+    os._exit(1)  # The caller may be a thread, or retry after any exception.
 
 
 def replace() -> None:

@@ -29,6 +29,8 @@ const (
 
 	Repeatable Event = "repeatable" // The script repeats its last evaluation and save if it leads the finished job.
 	NotFinite  Event = "not finite" // A push of the script's worker in the step was not finite.
+
+	WantsNoSeed Event = "wants no seed" // The script exits, because its random numbers must be secret.
 )
 
 // Entry is one line of a [Journal].

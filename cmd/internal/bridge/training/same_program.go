@@ -17,6 +17,8 @@ const programKey = ".program"
 
 // program describes the data and the frozen weights of a script that is about to push for the first time.
 type program struct {
+	Topic  string            `json:"topic"` // Each topic has its own first script.
+	Other  bool              `json:"other"` // The program is not that of the script that has asked.
 	Step   uint64            `json:"step"`
 	Facts  map[string]string `json:"facts"`
 	Worker string            `json:"worker"`
@@ -36,7 +38,7 @@ func (m *membership) firstProgram(ctx context.Context, q *program) (*program, er
 	}
 	q.Worker = m.Name
 	own, _ := json.Marshal(q) // Strings and numbers always encode.
-	key := admin.DataKey(m.record) + programKey
+	key := admin.DataKey(m.record) + programKey + q.Topic
 	for {
 		stored, err := auth.Get(ctx, key)
 		if err != nil && !errors.Is(err, authority.ErrNotFound) {
@@ -44,6 +46,7 @@ func (m *membership) firstProgram(ctx context.Context, q *program) (*program, er
 		}
 		var first program
 		if json.Unmarshal(stored.Value, &first) == nil && first.Step == q.Step && first.Worker != q.Worker && m.isAlive(ctx, first.Worker) {
+			first.Other = true
 			return &first, nil
 		}
 		if _, err := auth.CAS(ctx, authority.Op{Key: key, Value: own, Expect: stored.Revision}); !errors.Is(err, authority.ErrConflict) {

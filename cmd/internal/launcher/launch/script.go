@@ -133,6 +133,9 @@ func (l *launcher) sayReused() {
 		"give the experiment a job of its own with --job NAME%s", *name, fresh)
 }
 
+// runFunc runs a script once, with further environment variables.
+type runFunc func(work context.Context, p *process, further ...string) error
+
 // startScripts starts the copies of the script. The returned context is canceled when all have exited and the last
 // saves of their jobs are done or lost. Its cause is the run's error, if there is one.
 func (l *launcher) startScripts(ctx context.Context, command []string) context.Context {
@@ -149,7 +152,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		return ended
 	}
 	env = l.withSeed(env, watcher.folder)
-	run := func(work context.Context, p *process, further ...string) error {
+	run := withoutSeedIfAsked(func(work context.Context, p *process, further ...string) error {
 		if err := writeStartFile(watcher.folder); err != nil {
 			return fmt.Errorf("%w: set TMPDIR to a writable folder", err)
 		}
@@ -157,7 +160,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		// A script that handles SIGTERM may exit with any status.
 		l.saves.noteExit(p, work.Err() == nil && (err == nil || ctx.Err() == nil && !wasKilled(err)))
 		return err
-	}
+	})
 	l.saves.noteStart()
 	ends := make([]scriptEnd, l.cmd.Nproc)
 	var running sync.WaitGroup

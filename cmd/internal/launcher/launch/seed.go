@@ -14,12 +14,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
 )
 
@@ -136,22 +138,40 @@ func (l *launcher) seedOfCluster(ctx context.Context) (runSeed, error) {
 	return 0, ctx.Err()
 }
 
-// runsSite reports whether the script is a federated site, whose random numbers nobody else may know. If the call is
-// in another file, run_client itself replaces the seed.
-func (c *Cmd) runsSite() bool {
+const seedVariable = "TRIBUTARY_RUN_SEED="
+
+// isFederated reports whether the script is a federated site or server, whose random numbers nobody else may know. If
+// the call is in another file, it ends the script with [attach.WantsNoSeed].
+func (c *Cmd) isFederated() bool {
 	if len(c.Script) == 0 || filepath.Ext(c.Script[0]) != ".py" {
 		return false
 	}
 	text, _ := os.ReadFile(c.Script[0]) // Python reports a script that cannot be read.
-	return strings.Contains(string(text), "run_client(")
+	return strings.Contains(string(text), "run_client(") || strings.Contains(string(text), "run_server(")
+}
+
+// withoutSeedIfAsked returns a function that runs a script like run, and again without the run's seed if the script
+// asks for that. Later starts of that process get none either.
+func withoutSeedIfAsked(run runFunc) runFunc {
+	var secret sync.Map // of processes
+	return func(work context.Context, p *process, further ...string) error {
+		if _, asked := secret.Load(p); !asked {
+			err := run(work, p, further...)
+			if work.Err() != nil || !slices.ContainsFunc(p.journal.Entries(), func(e attach.Entry) bool { return e.Event == attach.WantsNoSeed }) {
+				return err
+			}
+			secret.Store(p, true)
+		}
+		return run(work, p, append(slices.Clip(further), seedVariable)...)
+	}
 }
 
 // withSeed returns env with what makes Python scripts draw the same numbers, and iterate over sets in the same order.
 // Before each start, [writeStartFile] must have put its file into the launch's folder.
 func (l *launcher) withSeed(env []string, folder string) []string {
-	const seedVariable, pathVariable = "TRIBUTARY_RUN_SEED=", "PYTHONPATH="
+	const pathVariable = "PYTHONPATH="
 	seed := runSeed(l.seed.Load()).String()
-	if l.cmd.runsSite() {
+	if l.cmd.isFederated() {
 		seed = ""
 	}
 	path := startFolder(folder)

@@ -66,6 +66,7 @@ def _seed_after(loader: Any) -> None:
 def _start() -> None:
     sys.path[:] = [folder for folder in sys.path if folder != os.path.dirname(__file__)]
     me = sys.modules["_tributary_start"] = sys.modules.pop(__name__)
+    del me.__file__  # The package would search this file as one of the script's.
     if seed:
         _give_seed(importlib.import_module("random"))
         for name in {"numpy.random", "torch"}.intersection(sys.modules):  # A .pth file may have imported them.
