@@ -29,6 +29,7 @@ EXEMPT = {
     "of numpy, tqdm and datasets": "_rand _instances _distributed _ex_iterable",
     "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _per_second _tributary_length_reads _tributary_target _warned_ _write_rows",
     "left on a model by Accelerate, and only put back as they were": "_is_accelerate_prepared _original_forward",
+    "of torch, and only used if they exist": "_functorch",
     "only of releases of torch that cannot change": "_LRScheduler _step_count _with_counter",
     "left out of an optimizer's state, which would save or refuse it under another name": """
         _distributed_c10d _optimizer_load_state_dict_post_hooks _optimizer_load_state_dict_pre_hooks _optimizer_state_dict_post_hooks
