@@ -342,7 +342,9 @@ func greatest(x []float64) float64 {
 	}
 	top := x[0]
 	for _, x := range x[1:] {
-		top = max(top, x)
+		if !(x < top) { // This is rare, and max is slow, because it orders NaN and the zeros.
+			top = max(top, x)
+		}
 	}
 	return top
 }

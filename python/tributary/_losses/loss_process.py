@@ -5,6 +5,7 @@ replaced.
 """
 
 import atexit
+import io
 import json
 import os
 import socket
@@ -40,27 +41,23 @@ class _Child:
             raise TributaryError(f"cannot run {self.path}: {e}; is it the program for this machine?") from None
         finally:
             theirs.close()
+        self._replies = io.BufferedReader(io.FileIO(self.socket.fileno(), closefd=False))
 
-    def exchange(self, request: bytes) -> tuple[dict, Matrices]:
-        self.socket.sendall(request)
-        received = bytearray()
-        while b"\n" not in received:
-            received += self._receive()
-        start = received.index(b"\n") + 1
-        reply = json.loads(received[:start])
-        del received[:start]
-        columns = reply.get("columns", [])
-        sizes = [c["rows"] * c["cols"] for c in columns]
-        while len(received) < 8 * sum(sizes):
-            received += self._receive()
-        parts = np.split(np.frombuffer(received, "<f8").copy(), np.cumsum(sizes)) if columns else []
-        return reply, [(c["name"], x.reshape(c["rows"], c["cols"])) for c, x in zip(columns, parts)]
+    def exchange(self, line: bytes, matrices: Sequence[np.ndarray]) -> tuple[dict, Matrices]:
+        for part in (line, *(x.reshape(-1).data for x in matrices)):
+            self.socket.sendall(part)
+        reply = self._receive()
+        columns = [(c["name"], np.empty((c["rows"], c["cols"]), "<f8")) for c in reply.get("columns", [])]
+        for _, x in columns:
+            if x.size and self._replies.readinto(x.data) < x.nbytes:
+                raise ConnectionError("the child closed its socket")
+        return reply, columns
 
-    def _receive(self) -> bytes:
-        data = self.socket.recv(1 << 18)
-        if not data:
+    def _receive(self) -> dict:
+        line = self._replies.readline()
+        if not line.endswith(b"\n"):
             raise ConnectionError("the child closed its socket")
-        return data
+        return json.loads(line)
 
     def end(self) -> str:
         """Ends the child, and returns the first line that it wrote to standard error."""
@@ -113,12 +110,12 @@ def ask(
         for key, part in (("columns", columns), ("along", along))
     }
     line = json.dumps({"op": op, **settings, **shapes, "by": list(by)}).encode() + b"\n"
-    request = b"".join([line, *(x.astype("<f8", copy=False).tobytes() for _, x in (*columns, *along))])
+    matrices = [np.ascontiguousarray(x, "<f8") for _, x in (*columns, *along)]
     with _lock:
         for _ in range(2):
             child = _child = _child or _Child()
             try:
-                reply, results = child.exchange(request)
+                reply, results = child.exchange(line, matrices)
                 break
             except ConnectionError:
                 said = _end_child()

@@ -2,14 +2,14 @@ package losses
 
 import (
 	"bufio"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
+	"sync"
 
+	"tributary/comm/wire"
 	"tributary/objective"
 	"tributary/tape"
 )
@@ -37,9 +37,19 @@ type request struct {
 	By      []string `json:"by"`    // columns to differentiate by
 	Along   []matrix `json:"along"` // a vector for each of By; the reply then has vector-Hessian products in place of gradients
 
+	scratch *scratch  // or nil
 	memory  int64     // bytes that the request may take; 0 means no limit
 	allowed []float64 // 0 for each logit of minus infinity, else 1; nil if there is none. See [objective.Allowed].
 }
+
+// scratch is the memory of a request, which the next one reuses: new pages cost more than most formulas.
+type scratch struct {
+	numbers []float64
+	tape    tape.Tape
+}
+
+// scratches lets the garbage collector free the memory of a process that gets no more requests.
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // reply is the answer to a request: a line of JSON, followed by the data of Columns as little-endian float64.
 type reply struct {
@@ -54,10 +64,11 @@ type reply struct {
 func Serve(in io.Reader, out io.Writer, memory int64) error {
 	r, w := bufio.NewReaderSize(in, maxLine), bufio.NewWriterSize(out, 1<<16)
 	for {
-		q, err := readRequest(r)
-		if err == io.EOF {
+		if _, err := r.Peek(1); err == io.EOF {
 			return nil
 		}
+		room := scratches.Get().(*scratch)
+		q, err := readRequest(r, room)
 		if err != nil {
 			return fmt.Errorf("reading a request: %w", err)
 		}
@@ -69,15 +80,17 @@ func Serve(in io.Reader, out io.Writer, memory int64) error {
 		if err := writeReply(w, &a); err != nil {
 			return fmt.Errorf("writing a reply: %w", err)
 		}
+		scratches.Put(room)
 	}
 }
 
-func readRequest(r *bufio.Reader) (*request, error) {
+func readRequest(r *bufio.Reader, s *scratch) (*request, error) {
 	line, err := r.ReadSlice('\n')
 	if err != nil {
 		return nil, err
 	}
-	q := new(request)
+	q := &request{scratch: s}
+	s.numbers = s.numbers[:0]
 	if err := json.Unmarshal(line, q); err != nil {
 		return nil, err
 	}
@@ -89,7 +102,7 @@ func readRequest(r *bufio.Reader) (*request, error) {
 				return nil, fmt.Errorf("%s is %d×%d: want at most %d numbers in a batch", m.Name, m.Rows, m.Cols, maxNumbers)
 			}
 			room -= m.Rows * m.Cols
-			if m.data, err = readNumbers(r, m.Rows*m.Cols); err != nil {
+			if m.data, err = s.readNumbers(r, m.Rows*m.Cols); err != nil {
 				return nil, fmt.Errorf("%s: %w", m.Name, err)
 			}
 		}
@@ -98,20 +111,19 @@ func readRequest(r *bufio.Reader) (*request, error) {
 }
 
 // readNumbers reads n float64 values. It allocates as they arrive, so that a false n cannot waste memory.
-func readNumbers(r *bufio.Reader, n int) ([]float64, error) {
+func (s *scratch) readNumbers(r *bufio.Reader, n int) ([]float64, error) {
 	const piece = 1 << 13
-	data := make([]float64, 0, min(n, piece))
-	for len(data) < n {
-		b, err := r.Peek(8 * min(n-len(data), piece))
+	start := len(s.numbers)
+	for have := 0; have < n; have = len(s.numbers) - start {
+		b, err := r.Peek(8 * min(n-have, piece))
 		if err != nil {
 			return nil, err
 		}
-		for i := 0; i < len(b); i += 8 {
-			data = append(data, math.Float64frombits(binary.LittleEndian.Uint64(b[i:])))
-		}
+		s.numbers = slices.Grow(s.numbers, len(b)/8)[:start+have+len(b)/8]
+		wire.CopyFloat64s(s.numbers[start+have:], b)
 		_, _ = r.Discard(len(b)) // The bytes are buffered, so this cannot fail.
 	}
-	return data, nil
+	return slices.Clip(s.numbers[start:]), nil
 }
 
 func writeReply(w *bufio.Writer, a *reply) error {
@@ -119,7 +131,7 @@ func writeReply(w *bufio.Writer, a *reply) error {
 		return err
 	}
 	for _, m := range a.Columns {
-		if err := binary.Write(w, binary.LittleEndian, m.data); err != nil {
+		if _, err := w.Write(wire.Bytes64(m.data)); err != nil {
 			return err
 		}
 	}
@@ -133,6 +145,10 @@ func answer(q *request) (reply, error) {
 	}
 	if q.Op == opDescribe {
 		return reply{Description: f.describe()}, nil
+	}
+	if t := f.Batch().Tape(); q.scratch != nil {
+		*t = q.scratch.tape
+		defer func() { q.scratch.tape = *t }()
 	}
 	if f.memory = q.memory; f.memory > 0 {
 		f.Batch().Tape().Limit(f.memory)

@@ -38,7 +38,7 @@ func TestServe(t *testing.T) {
 	if !strings.Contains(replies[0].Error, "logits 1×2") || replies[1].Error != "" {
 		t.Errorf("got %+v, want an error that names the shapes and then a result", replies)
 	}
-	if got, err := readNumbers(r, 3); err != nil || !slices.Equal(got, []float64{math.Ln2, 0.5, -0.5}) {
+	if got, err := new(scratch).readNumbers(r, 3); err != nil || !slices.Equal(got, []float64{math.Ln2, 0.5, -0.5}) {
 		t.Errorf("got the value and gradient %v (%v)", got, err)
 	}
 }
@@ -78,7 +78,7 @@ func TestSignatures(t *testing.T) {
 func FuzzReadRequest(f *testing.F) {
 	f.Add(encoded(crossEntropy, 0, 0, 1))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		q, err := readRequest(bufio.NewReaderSize(bytes.NewReader(in), 1<<16))
+		q, err := readRequest(bufio.NewReaderSize(bytes.NewReader(in), 1<<16), new(scratch))
 		if err != nil {
 			return
 		}
