@@ -22,7 +22,7 @@ class Process:
         self.arrives, self.dies, self.needs, self.pace, self.kind = arrives, dies, needs, pace, kind
         self.notes = {}  # unread, by sender
         self.results = []
-        self.computed = 0
+        self.computed = self.runs = 0
         self.finished = None
 
     def result(self, batch):
@@ -59,7 +59,7 @@ class World:
             _, name, batch, needs_holder = heapq.heappop(p.results)
             holder = self.processes[name]
             if not needs_holder or self.now < holder.dies and holder.finished is None:
-                p.caller.receive(name, batch, holder.result(batch), p.result(0).__eq__)
+                p.caller.receive([(name, batch, holder.result(batch))], p.result(0).__eq__)
 
     def drive(self, name, p):
         p.caller = caller = Caller(name, BATCHES, p.needs, self.now)
@@ -68,10 +68,12 @@ class World:
         while not p.computed or not caller.is_finished(self.now):
             yield 0.001  # Other callers decide meanwhile, without this one's note.
             self.post(p)
-            yield p.pace * self.random.uniform(0.9, 1.1) if plan else 0.05
-            for batch in itertools.islice(batches_in(plan), 1):
-                caller.computed(batch, p.result(batch), self.now)
-                p.computed += 1
+            run = list(caller.run)
+            yield len(run) * p.pace * self.random.uniform(0.9, 1.1) if plan else 0.05
+            if plan:
+                caller.computed({batch: p.result(batch) for batch in run}, self.now)
+                p.computed += len(run)
+                p.runs += 1
             self.listen(p)
             plan = caller.plan(self.now)
         caller.leave()
@@ -122,6 +124,17 @@ class Callers(unittest.TestCase):
     def test_fast_callers_help_a_slow_one(self):
         self.assertLess(self.run_all(0, [Process(), Process(), Process(pace=5 * PACE)])[1], 1.15 * PACE * BATCHES / 2.2)
 
+    def test_short_batches_need_few_notes(self):
+        processes = [Process(pace=0.001), Process(pace=0.001), Process(pace=0.004)]
+        self.run_all(0, processes)
+        self.assertLess(sum(p.runs for p in processes), BATCHES / 8)
+        self.assertLess(sum(p.computed for p in processes), 1.25 * BATCHES)
+
+    def test_long_sets(self):
+        for count in (0, 3, 3000):
+            numbers = sorted(random.Random(count).sample(range(5000), count))
+            self.assertEqual(list(batches_in(sum(1 << i for i in numbers))), numbers)
+
     def test_different_evaluations_share_nothing(self):
         for seed in SEEDS:
             self.assertLess(self.run_all(seed, [Process(kind=kind) for kind in "aabb"], loss=0.05)[0], 0.6 * BATCHES)
@@ -133,7 +146,7 @@ class Callers(unittest.TestCase):
             fields = json.loads(Note(1, 2, 4, 0.1, True, False).encode())
             fields[draw.randrange(6)] = draw.choice(values)
             caller = Caller("a", 8, True, 0)
-            caller.computed(0, b"", 1)
+            caller.computed({0: b""}, 1)
             caller.hear("b", json.dumps(fields)[: draw.choice([None, None, 9])], 1)
             self.assertLess(caller.plan(1), 1 << 8)
             self.assertEqual(caller.plan(100), 0b11111110)

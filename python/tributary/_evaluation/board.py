@@ -63,9 +63,12 @@ class Board:
         """Whether posts travel."""
         return self._is_open
 
-    def post(self, topic: str, caller: str, note: str, batch: int = 0, data: bytes = b"", small: bool = False) -> None:
-        """Replaces a caller's note, and offers the result of a batch. A `small` one is sent to all boards at once."""
-        self._ask("post", data, topic=topic, caller=caller, note=note, batch=batch, bytes=len(data), broadcast=small)
+    def post(self, topic: str, caller: str, note: str, results: dict[int, bytes], small: bool) -> None:
+        """Replaces a caller's note, and offers results by batch. `small` ones are sent to all boards at once."""
+        sizes = [{"batch": batch, "bytes": len(data)} for batch, data in results.items()]
+        self._ask(
+            "post", b"".join(results.values()), topic=topic, caller=caller, note=note, results=sizes, broadcast=small
+        )
 
     def read(self, wanted: list[tuple[str, int]], wait: bool) -> tuple[dict[str, str], list[tuple[str, int, bytes]]]:
         """Asks for results by caller and batch. Returns the new notes by caller, and the results that have arrived."""

@@ -4,11 +4,14 @@ Callers agree on nothing. Each posts a note with its whole state, so the next no
 callers, the k-th computes every n-th batch that nobody has computed, and then helps slower callers. Callers with
 different views compute some batches twice, or become overdue and finish alone.
 
+A caller computes short batches in runs, between which it posts and listens.
+
 A set of batches is an integer in which bit i stands for batch i.
 """
 
 import dataclasses
 import functools
+import itertools
 import json
 import math
 import operator
@@ -16,14 +19,34 @@ from typing import Callable, Iterable, Iterator, NamedTuple, Optional
 
 PATIENCE = 1.0  # A caller counts as lost after these seconds and three of its batches without a note.
 HEARTBEAT = 0.25  # the seconds between two notes of a caller that waits
+RUN = 0.02  # the seconds of a run
+LONGEST_RUN = 256  # batches; the board's outbox must have room for them
+WINDOW = 1 << 10  # An operation on a set takes time in proportion to its length, so loops work on this many bits.
 
 
 def batches_in(batches: int) -> Iterator[int]:
     """Yields the numbers in a set of batches, in ascending order."""
+    start = 0
     while batches:
-        lowest = batches & -batches
-        yield lowest.bit_length() - 1
-        batches ^= lowest
+        empty = (batches & -batches).bit_length() - 1
+        start += empty
+        window = batches >> empty & (1 << WINDOW) - 1
+        batches >>= empty + WINDOW
+        while window:
+            lowest = window & -window
+            yield start + lowest.bit_length() - 1
+            window ^= lowest
+        start += WINDOW
+
+
+def _set_of(numbers: Iterable[int]) -> int:
+    numbers = list(numbers)
+    least = min(numbers, default=0)
+    return _union(1 << i - least for i in numbers) << least
+
+
+def _lowest(batches: int, count: int) -> int:
+    return _set_of(itertools.islice(batches_in(batches), count))
 
 
 def _union(sets: Iterable[int]) -> int:
@@ -32,7 +55,7 @@ def _union(sets: Iterable[int]) -> int:
 
 @functools.lru_cache(maxsize=64)
 def _every(n: int, count: int) -> int:
-    return sum(1 << i for i in range(0, count, n))
+    return int("1".rjust(n, "0") * math.ceil(count / n) or "0", 2)
 
 
 class Note(NamedTuple):
@@ -41,7 +64,7 @@ class Note(NamedTuple):
     computed: int  # the batches whose results it offers
     computing: int
     lacks: int  # the batches whose results it needs and does not have
-    pace: float  # the seconds of its slowest recent batch
+    pace: float  # the seconds of a batch in its slowest recent run
     needs: bool  # False if it only helps
     left: bool
 
@@ -102,27 +125,29 @@ class Caller:
         peer.note = note
         peer.heard = now
 
-    def receive(self, name: str, batch: int, data: bytes, agrees: Callable[[bytes], bool]) -> None:
-        """Takes a result that `wanted` has named. `agrees` compares one of batch 0 with this caller's."""
-        if batch == 0:
-            self._peers[name].agrees = agrees(data)
-        else:
-            self._keep(batch, data)
+    def receive(self, results: Iterable[tuple[str, int, bytes]], agrees: Callable[[bytes], bool]) -> None:
+        """Takes results that `wanted` has named. `agrees` compares one of batch 0 with this caller's."""
+        later = {}
+        for name, batch, data in results:
+            if batch == 0:
+                self._peers[name].agrees = agrees(data)
+            else:
+                later[batch] = data
+        self._keep(later)
 
-    def computed(self, batch: int, data: bytes, now: float) -> None:
-        """Takes a result of this caller."""
+    def computed(self, results: dict[int, bytes], now: float) -> None:
+        """Takes the results of a run of this caller, which may have ended early."""
         own = self._own
         earlier = own.pace if own.computed > 1 else 0.0  # Batch 0 may have compiled the model.
-        pace = max(now - self._began, 0.8 * earlier)
-        self._own = own._replace(computed=own.computed | 1 << batch, computing=0, pace=pace)
+        pace = max((now - self._began) / len(results), 0.8 * earlier)
+        self._own = own._replace(computed=own.computed | _set_of(results), computing=0, pace=pace)
         self._progress = now
-        self._keep(batch, data)
+        self._keep(results)
 
-    def _keep(self, batch: int, data: bytes) -> None:
-        if self._own.lacks >> batch & 1:
-            self._own = self._own._replace(lacks=self._own.lacks ^ 1 << batch)
-            if batch:
-                self.results[batch] = data
+    def _keep(self, results: dict[int, bytes]) -> None:
+        new = self._own.lacks & _set_of(results)
+        self._own = self._own._replace(lacks=self._own.lacks ^ new)
+        self.results.update((batch, results[batch]) for batch in batches_in(new) if batch)
 
     def leave(self) -> None:
         """Ends the call, also before it has finished."""
@@ -148,7 +173,7 @@ class Caller:
         return wanted
 
     def plan(self, now: float) -> int:
-        """Returns the batches that this caller expects to compute next, or 0 if it waits. It begins the lowest one."""
+        """Returns the batches that this caller expects to compute next, or 0 if it waits. It begins with `run`."""
         live = self._live(now)
         patience = max(map(self._patience, (self._own, *live.values())))
         self._overdue |= now - self._progress > 2 * patience
@@ -158,7 +183,7 @@ class Caller:
         batches = free & shares[self.name] or self._steal(free, live, shares, names.index(self.name))
         if self._overdue and not batches:
             batches = self._own.lacks & shares[self.name] or self._own.lacks
-        self._own = self._own._replace(computing=batches & -batches)
+        self._own = self._own._replace(computing=_lowest(batches, self._run_length()))
         self._began = now
         return batches
 
@@ -170,6 +195,11 @@ class Caller:
         if self.lingers and any(note.lacks & self._own.computed & ~1 for note in live.values()):
             return False
         return self._own.needs or not self._open(live) or self._overdue and not self._own.computing
+
+    @property
+    def run(self) -> Iterator[int]:
+        """The first batches of the plan, which the next note announces."""
+        return batches_in(self._own.computing)
 
     @property
     def was_helped(self) -> bool:
@@ -201,9 +231,19 @@ class Caller:
         return (_union(lacking) if lacking else self._everything) & ~offered
 
     def _steal(self, free: int, live: dict[str, Note], shares: dict[str, int], place: int) -> int:
-        """Returns a batch that this caller would finish well before its owner, or 0."""
-        late: list[int] = []
-        for name, note in sorted(live.items()):
-            in_time = math.floor(2 * self._own.pace / max(note.pace or self._own.pace, 1e-6))
-            late += list(batches_in(free & shares[name]))[in_time:]
-        return 1 << sorted(late)[-1 - place % len(late)] if late else 0
+        """Returns a run of the last batches, which this caller would finish well before their owners, or 0."""
+        late = 0
+        length = self._run_length()
+        for name, note in live.items():
+            in_time = math.floor(2 * length * self._own.pace / max(note.pace or self._own.pace, 1e-6))
+            theirs = free & shares[name]
+            late |= theirs ^ _lowest(theirs, in_time)
+        if not late:
+            return 0
+        backwards = int(bin(late)[:1:-1], 2)
+        last = list(itertools.islice(batches_in(backwards), len(shares) * length))
+        start = place % math.ceil(len(last) / length) * length
+        return _set_of(late.bit_length() - 1 - i for i in last[start : start + length])
+
+    def _run_length(self) -> int:
+        return max(1, min(LONGEST_RUN, math.floor(RUN / max(self._own.pace, 1e-6))))

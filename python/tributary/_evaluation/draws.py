@@ -55,7 +55,7 @@ class States:
 
     def have_changed(self) -> bool:
         """Reports whether a generator has drawn, or was seeded."""
-        return States([g for g, _ in self._states]).values != self.values
+        return any(_comparable(_get_state(g)) != value for (g, _), value in zip(self._states, self.values))
 
     def restore(self) -> None:
         """Gives the generators these states again."""

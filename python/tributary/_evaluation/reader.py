@@ -60,7 +60,8 @@ class Read(NamedTuple):
 class _WatchedCollator:
     """Runs where a batch is read, which may be a process of the loader."""
 
-    def __init__(self, loader: Any) -> None:
+    def __init__(self, loader: Any, may_draw: bool) -> None:
+        self._may_draw = may_draw
         self._collate: Callable = loader.collate_fn
         self._dataset = loader.dataset
         self._before = OwnGenerators(self._collate, self._dataset).values
@@ -69,7 +70,8 @@ class _WatchedCollator:
     def __call__(self, examples: Any) -> Read:
         batch = self._collate(examples)
         self._own = self._own or OwnGenerators(self._collate, self._dataset)
-        return Read(batch, has_drawn_since_seeding(), self._own.values != self._before or self._own.have_changed())
+        drew_global = not self._may_draw and has_drawn_since_seeding()
+        return Read(batch, drew_global, self._own.values != self._before or self._own.have_changed())
 
 
 class _Planned:
@@ -88,12 +90,17 @@ class _Planned:
 
 
 class Reader:
-    """Reads ahead along a plan. Its processes stay when the plan changes."""
+    """Reads ahead along a plan. Its processes stay when the plan changes.
 
-    def __init__(self, loader: Any) -> None:
+    Attributes:
+        may_draw: Whether the batches may draw from the global generators. Those are then not watched, which is faster.
+    """
+
+    def __init__(self, loader: Any, may_draw: bool) -> None:
+        self.may_draw = may_draw
         self._planned = _Planned()
         options = options_of(loader)
-        options.update(collate_fn=_WatchedCollator(loader), persistent_workers=loader.num_workers > 0)
+        options.update(collate_fn=_WatchedCollator(loader, may_draw), persistent_workers=loader.num_workers > 0)
         self._loader = DataLoader(loader.dataset, batch_sampler=self._planned, generator=torch.Generator(), **options)
         self._device = loader.device if type(loader).__module__.startswith("accelerate.") else None
         self._ahead: collections.deque = collections.deque()
@@ -105,10 +112,10 @@ class Reader:
         self._planned.seed = seed
         self._ahead.clear()
 
-    def read(self, plan: int) -> Read:
-        """Returns the lowest in a set of batches, and expects the others to follow."""
-        if not self._ahead or self._ahead[0] != next(batches_in(plan)):
-            self._planned.numbers = list(batches_in(plan))
+    def read(self, batch: int, plan: int) -> Read:
+        """Returns one of a set of batches, and expects the higher ones to follow."""
+        if not self._ahead or self._ahead[0] != batch:
+            self._planned.numbers = list(batches_in(plan >> batch << batch))
             self._ahead = collections.deque(self._planned.numbers)
             self._reads = iter(self._loader)
         self._ahead.popleft()

@@ -6,7 +6,7 @@ from typing import Callable
 
 from .._base.watchdog import say_waiting
 from .board import Board
-from .caller import Caller, batches_in
+from .caller import RUN, Caller
 from .results import encode
 from .undivided import Undivided
 from .work import Work
@@ -24,7 +24,7 @@ class Sharing:
         self._board = board
         self._topic = topic
         self._work = work
-        self._unposted = 0, b""  # the latest batch and its result, which leave with the next note
+        self._unposted: dict[int, bytes] = {}  # the latest results, which leave with the next note
 
     def run(self, show_progress: Callable[[int, int], None]) -> dict[int, bytes]:
         """Returns the encoded results by batch. A caller that only helps gets only that of batch 0."""
@@ -52,33 +52,42 @@ class Sharing:
             )
         self.caller.lingers = size > BROADCAST
         self._sketch = self._work.sketch(result)
-        self._computed(0, self._sketch.data)
+        self._computed({0: self._sketch.data})
         return data
 
     def _advance(self) -> bool:
-        """Computes a batch or waits a moment, and reports whether the call goes on."""
+        """Computes a run of batches or waits a moment, and reports whether the call goes on."""
         self._listen(wait=False)
         plan = self.caller.plan(time.monotonic())
         if self.caller.is_finished(time.monotonic()):
             return False
         self._post()
         if plan:
-            batch = next(batches_in(plan))
-            self._computed(batch, encode(self._work.compute(batch, plan)))
+            self._compute_run(plan)
         else:
             say_waiting()
             self._listen(wait=True)
         return True
 
-    def _computed(self, batch: int, data: bytes) -> None:
-        self.caller.computed(batch, data, time.monotonic())
-        self._unposted = batch, data
+    def _compute_run(self, plan: int) -> None:
+        """Ends the run early if its batches are slower or larger than the earlier ones."""
+        results: dict[int, bytes] = {}
+        end, room = time.monotonic() + 2 * RUN, BROADCAST
+        for batch in self.caller.run:
+            results[batch] = encode(self._work.compute(batch, plan))
+            room -= len(results[batch])
+            if room < 0 or time.monotonic() > end:
+                break
+        self._computed(results)
+
+    def _computed(self, results: dict[int, bytes]) -> None:
+        self.caller.computed(results, time.monotonic())
+        self._unposted = results
 
     def _post(self) -> None:
         if note := self.caller.note(time.monotonic()):
-            batch, data = self._unposted
-            self._unposted = 0, b""
-            self._board.post(self._topic, self.caller.name, note, batch, data, not (batch and self.caller.lingers))
+            results, self._unposted = self._unposted, {}
+            self._board.post(self._topic, self.caller.name, note, results, 0 in results or not self.caller.lingers)
 
     def _listen(self, wait: bool) -> None:
         wanted: list[tuple[str, int]] = []
@@ -86,7 +95,6 @@ class Sharing:
             notes, results = self._board.read(wanted, wait and not wanted)
             for name, text in notes.items():
                 self.caller.hear(name, text, time.monotonic())
-            for name, batch, data in results:
-                self.caller.receive(name, batch, data, self._sketch.agrees)
+            self.caller.receive(results, self._sketch.agrees)
             if not (wanted := self.caller.wanted()):
                 return

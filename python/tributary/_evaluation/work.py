@@ -92,7 +92,8 @@ class Work:
             name = name_of(self._initial.metrics[0])
             raise Undivided(f"it reaches the metric {name}: return the predictions, and add them afterwards")
         self._of_model = OwnGenerators()
-        self._reader = reader.kept.get(loader) or reader.Reader(loader)
+        kept = reader.kept.get(loader)
+        self._reader = kept if kept and kept.may_draw == evaluation.asked else reader.Reader(loader, evaluation.asked)
 
     def describe(self) -> str:
         """Reads batch 0, and returns a digest of the weights and the data."""
@@ -106,7 +107,7 @@ class Work:
             raise Undivided("it has no batch")
         self.count = len(order)
         self._reader.begin(order, self._seed)
-        self._first = self._read(1)
+        self._first = self._read(0, 1)
         self._first_checksum = checksum_of_batch(self._first)  # The function may change the batch.
         with _inspecting():
             self._of_model = OwnGenerators(evaluation.model, evaluation.function)
@@ -114,8 +115,8 @@ class Work:
             return digest(order, checksum_of(self._first), [int(x) for x in sums], evaluation.model.training)
 
     def compute(self, batch: int, plan: int) -> tuple[Any, Appended]:
-        """Returns the result of the lowest batch of a plan, and the items that it has appended to lists."""
-        data = self._read(plan) if batch else self._first
+        """Returns the result of a batch of a plan, and the items that it has appended to lists."""
+        data = self._read(batch, plan) if batch else self._first
         self._first = None
         seed_all(seed_of("evaluation", self._seed, batch), self._generators)
         seeded = States(()) if self._evaluation.asked else global_states(self._generators)
@@ -139,8 +140,8 @@ class Work:
         copies = checksums_of_copies(self._initial.loose, modules)
         return results.Sketch(result, inputs=digest(self._first_checksum, weights, copies))
 
-    def _read(self, plan: int) -> Any:
-        read = self._reader.read(plan)
+    def _read(self, batch: int, plan: int) -> Any:
+        read = self._reader.read(batch, plan)
         self._check_draws(read.drew_global, read.drew_own)
         return read.batch
 

@@ -13,12 +13,12 @@ const (
 
 // Post is what a script says in one call of an evaluation.
 type Post struct {
-	Topic string `json:"topic"` // names the evaluation
-	Key          // Batch is that of Result.
-	Note  string `json:"note"` // replaces the caller's earlier note
-	// Broadcast sends Result to all boards. Otherwise it travels only to those that ask for it.
-	Broadcast bool   `json:"broadcast"`
-	Result    []byte `json:"-"`
+	Topic  string `json:"topic"` // names the evaluation
+	Caller string `json:"caller"`
+	Note   string `json:"note"` // replaces the caller's earlier note
+	// Broadcast sends the results to all boards. Otherwise they travel only to those that ask for them.
+	Broadcast bool           `json:"broadcast"`
+	Results   map[int][]byte `json:"-"` // by batch
 }
 
 // Result is a result that the script has asked for.
@@ -94,10 +94,11 @@ func (c *cache) post(p Post) {
 	if p.Caller != c.caller {
 		c.begin(t, p.Caller)
 	}
-	if len(p.Result) > 0 {
-		t.keep(p.Key, p.Result)
-		if p.Broadcast && len(p.Result) <= c.piece {
-			c.send(everybody, t, message{Kind: kindResult, Key: p.Key, data: p.Result})
+	for batch, data := range p.Results {
+		k := Key{p.Caller, batch}
+		t.keep(k, data)
+		if p.Broadcast && len(data) <= c.piece {
+			c.send(everybody, t, message{Kind: kindResult, Key: k, data: data})
 		}
 	}
 	t.notes[p.Caller] = note{c.id, p.Note}

@@ -51,13 +51,13 @@ func withHolders() (n *network, reader *cache, keys []Key) {
 		c := n.join(fmt.Sprint("b", i))
 		for batch := 1; batch <= 3; batch++ {
 			k := Key{fmt.Sprint(i), batch}
-			c.post(Post{Topic: "t", Key: k, Result: resultOf(k)})
+			c.post(Post{Topic: "t", Caller: k.Caller, Results: map[int][]byte{batch: resultOf(k)}})
 			keys = append(keys, k)
 		}
 	}
 	n.settle(once)
 	reader = n.join("reader")
-	reader.post(Post{Topic: "t", Key: Key{Caller: "late"}})
+	reader.post(Post{Topic: "t", Caller: "late"})
 	n.settle(once)
 	return n, reader, keys
 }
@@ -104,10 +104,10 @@ func TestFetchesThroughLossesCopiesAndDeadHolders(t *testing.T) {
 func TestBroadcastsOutliveTheirSenderAndKeepToTheirTopic(t *testing.T) {
 	n, k := &network{}, Key{"early", 1}
 	late := n.join("late")
-	n.join("gone").post(Post{Topic: "t", Key: k, Note: "done", Result: []byte("x"), Broadcast: true})
+	n.join("gone").post(Post{Topic: "t", Caller: k.Caller, Note: "done", Results: map[int][]byte{k.Batch: []byte("x")}, Broadcast: true})
 	n.settle(once)
 	for topic, want := range map[string]int{"t": 1, "other": 0} {
-		late.post(Post{Topic: topic, Key: Key{Caller: topic}})
+		late.post(Post{Topic: topic, Caller: topic})
 		late.want([]Key{k}, n.now)
 		if news := late.takeNews(); len(news.Notes) != want || len(news.Results) != want {
 			t.Errorf("topic %s: got %v", topic, news)
@@ -118,7 +118,7 @@ func TestBroadcastsOutliveTheirSenderAndKeepToTheirTopic(t *testing.T) {
 func TestOldTopicsAreForgotten(t *testing.T) {
 	for size, want := range map[int]int{1: keptTopics + 1, keptBytes / 8: 10} {
 		c, data := new(network).join("a"), make([]byte, size)
-		c.post(Post{Topic: "present", Key: Key{Caller: "a"}})
+		c.post(Post{Topic: "present", Caller: "a"})
 		for i := range 2 * keptTopics {
 			c.receive(message{Kind: kindResult, From: "b", Topic: fmt.Sprint(i), data: data}, time.Time{})
 		}

@@ -67,13 +67,22 @@ func (b *boardState) checkJob(ctx context.Context, q *boardRequest) error {
 
 type postRequest struct {
 	board.Post
-	Bytes uint32 `json:"bytes"` // of the result at the start of region 0
+	// Sizes describes the results, which follow each other from the start of region 0.
+	Sizes []struct {
+		Batch int    `json:"batch"`
+		Bytes uint32 `json:"bytes"`
+	} `json:"results"`
 }
 
 func (b *boardState) post(_ context.Context, q *postRequest) error {
-	q.Result = make([]byte, q.Bytes)
-	if err := b.Conn.Memory.Read(q.Result, 0); err != nil {
-		return err
+	q.Results = map[int][]byte{}
+	at := int64(0)
+	for _, r := range q.Sizes {
+		q.Results[r.Batch] = make([]byte, r.Bytes)
+		if err := b.Conn.Memory.Read(q.Results[r.Batch], at); err != nil {
+			return err
+		}
+		at += int64(r.Bytes)
 	}
 	b.board.Post(q.Post)
 	return nil
