@@ -80,6 +80,56 @@ class Process:
         return self.root.state
 
 
+class SteadyState(unittest.TestCase):
+    """A description that is reused equals a new one, whatever has happened to the state."""
+
+    CHANGES = {
+        "values": lambda root: root.state[3]["m"].add_(1),
+        "number": lambda root: root.state[3].update(step=True),
+        "tensor": lambda root: root.state[3].update(m=torch.ones(2, 3)),
+        "memory": lambda root: setattr(root.state[3]["m"], "data", torch.ones(2, 3)),
+        "type": lambda root: setattr(root.state[3]["m"], "data", root.state[3]["m"].view(torch.int32)),
+        "strides": lambda root: root.state[3]["m"].t_(),
+        "size": lambda root: root.state[3]["m"].resize_(50).zero_(),
+        "attribute": lambda root: setattr(root.state[3]["m"], "note", 1),
+        "gradient": lambda root: root.state[3]["m"].requires_grad_(),
+        "list": lambda root: root.state[3]["history"].append(1),
+        "key": lambda root: root.state[3].update(other=root.state[3].pop("history")),
+        "entry": lambda root: root.state.pop(3),
+        "earlier tensor": lambda root: root.shared.update(more=torch.ones(1)),
+        "earlier alias": lambda root: root.shared.update(buffer=root.state[3]["m"]),
+        "earlier view": lambda root: root.shared.update(buffer=root.state[3]["m"][0]),
+        "later alias": lambda root: setattr(root, "last", root.state[3]["m"]),
+        "parameter": lambda root: setattr(root.model.bias, "data", root.state[3]["m"][0, :2]),
+    }
+
+    def contents(self, description):
+        data = torch.empty(description.memory.bounds(0, 1)[1], dtype=torch.uint8)
+        description.memory.read(0, 1, data)
+        self.assertEqual(json.loads(description.text()), json.loads(json.dumps(description.tree)))
+        return description.text(), data.tolist(), list(map(id, description.values))
+
+    def test_changes(self):
+        for name, change in self.CHANGES.items():
+            with self.subTest(name):
+                process = Process()
+                process.root.state = {i: {"m": torch.randn(2, 3), "step": 1, "history": []} for i in range(20)}
+                nodes = [process.describe().tree["root"]["fields"]["state"] for _ in range(3)]
+                self.assertIs(nodes[2], nodes[1])
+                change(process.root)
+                reused = self.contents(process.describe())
+                process.around.kept = {}
+                self.assertEqual(reused, self.contents(process.describe()))
+
+    def test_a_state_that_is_replaced_in_each_step_is_not_kept_alive(self):
+        process = Process()
+        process.root.state = {i: torch.zeros(2) for i in range(20)}
+        for _ in range(4):
+            process.root.state[0] = process.root.state[0] + 1
+            process.describe()
+            self.assertEqual(process.around.kept, {})
+
+
 class Travels(unittest.TestCase):
     def setUp(self):
         self.source, self.target = Process(), Process()

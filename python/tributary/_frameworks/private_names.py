@@ -45,7 +45,7 @@ _OF_TORCH = (
     Use("the check of batch normalization", "nn.modules.batchnorm", "_BatchNorm"),
     Use(_DIVIDED, "nn.Module", "_forward_hooks _forward_pre_hooks"),
     Use(_DIVIDED, "nn.modules.module", "_global_forward_hooks _global_forward_pre_hooks"),
-    Use(_DIVIDED, "_utils", "_flatten_dense_tensors"),
+    Use("checksums of many tensors", "_utils", "_flatten_dense_tensors"),
     Use(_HOOKS, "optim.Optimizer", "_optimizer_step_post_hooks _optimizer_step_pre_hooks"),
     Use(_HOOKS, "optim.Optimizer", "_global_optimizer_post_hooks _global_optimizer_pre_hooks"),
     Use("following schedulers", "optim.lr_scheduler.LRScheduler", "_last_lr _opt_called"),

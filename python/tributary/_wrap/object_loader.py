@@ -14,15 +14,13 @@ from .object_state import (
     FACTORIES,
     ONCE_LEFT_OUT,
     RANDOM,
-    Memory,
     Surroundings,
-    address,
     fields_of,
     is_dense,
-    memory_of,
     name_of,
     slots_of,
 )
+from .state_memory import Memory, address, memory_of
 
 CPU = torch.device("cpu")
 # With these attributes, bitsandbytes marks a CPU tensor over memory that the GPU's driver has allocated.

@@ -5,11 +5,13 @@ its hash differs from rank 0's. A step then copies only the mean gradient to the
 """
 
 import hashlib
+import itertools
 from typing import Iterator, Sequence
 
 import numpy as np
 import torch
 
+from .._loop.joined import joined
 from ..model import real
 
 ROW = 1 << 15  # words that give one sum
@@ -28,10 +30,10 @@ class ParameterHash:
     @torch.no_grad()
     def of(self, tensors: Sequence[torch.Tensor]) -> str:
         """Returns the hash, or "" if a tensor does not show its bits. It waits for the devices once."""
-        if not tensors or any(type(t.data) is not torch.Tensor or t.layout != torch.strided for t in tensors):
+        if not tensors or not all(map(_shows_bits, tensors)):
             return ""
-        sums = [x.to(tensors[0].device) for t in tensors for x in self._sums(t)]
-        types = " ".join(str(t.dtype) for t in tensors).encode()
+        sums = [x.to(tensors[0].device) for t in joined(tensors) for x in self._sums(t)]
+        types = repr([(dtype, len(list(run))) for dtype, run in itertools.groupby(t.dtype for t in tensors)]).encode()
         return hashlib.blake2b(types + torch.cat(sums).cpu().numpy().tobytes(), digest_size=12).hexdigest()
 
     def _sums(self, t: torch.Tensor) -> Iterator[torch.Tensor]:
@@ -47,6 +49,10 @@ class ParameterHash:
             factors = np.frombuffer(hashlib.shake_128(b"parameters").digest(8 * ROW), np.int64) | 1
             self._factors[device] = torch.from_numpy(factors).to(device)
         return self._factors[device]
+
+
+def _shows_bits(t: torch.Tensor) -> bool:
+    return (type(t) is torch.nn.Parameter or type(t.data) is torch.Tensor) and t.layout == torch.strided
 
 
 def _row_sums(rows: torch.Tensor, factors: torch.Tensor) -> torch.Tensor:

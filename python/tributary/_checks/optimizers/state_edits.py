@@ -5,7 +5,8 @@ The servers get that state with each update, so a restart before the next one lo
 Changes of numbers, writes through `.data`, and changes in optimizers with `eval()` are not noticed.
 """
 
-from typing import Any, Optional, Sequence
+import itertools
+from typing import Optional, Sequence
 
 import torch
 
@@ -42,8 +43,6 @@ def _versions(optimizer: torch.optim.Optimizer) -> dict[int, int]:
     """Returns torch's count of in-place writes for the id of each tensor in the state."""
     state = getattr(optimizer, "state", None)
     entries = [entry for entry in state.values() if isinstance(entry, dict)] if isinstance(state, dict) else []
-    return {id(x): x._version for entry in entries for x in entry.values() if _is_counted(x)}
-
-
-def _is_counted(x: Any) -> bool:
-    return isinstance(x, torch.Tensor) and not isinstance(x, torch.nn.Parameter) and not x.is_inference()
+    values = list(itertools.chain.from_iterable(map(dict.values, entries)))
+    kinds = {k for k in set(map(type, values)) if issubclass(k, torch.Tensor) and not issubclass(k, torch.nn.Parameter)}
+    return {id(x): x._version for x in values if type(x) in kinds and not x.is_inference()}

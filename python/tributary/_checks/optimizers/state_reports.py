@@ -4,12 +4,13 @@ import math
 import os
 import socket
 import zlib
-from typing import NamedTuple, Optional, Sequence
+from typing import Iterable, Iterator, NamedTuple, Optional, Sequence
 
 import torch
 
 from ..._base import launchers
 from ..._loop.devices import to_host
+from ..._loop.joined import joined
 from ..._loop.sharded import AnySite
 from ...model import real
 from ..samples import Outline, outline_of, outlines_differ
@@ -79,15 +80,24 @@ def differs_in_group(state: Sequence[torch.Tensor], site: AnySite) -> bool:
 @torch.no_grad()
 def not_finite_in(tensors: Sequence[torch.Tensor]) -> NotFinite:
     """Counts on the devices. Usually only the sum of each tensor reaches the host, since a finite sum rules out NaN."""
-    floats = [real(t) for t in tensors if t.is_floating_point() or t.is_complex()]
-    sums = to_host([_computable(t).sum().reshape(1) for t in floats])
+    if all(map(math.isfinite, _sums(_floats(joined(tensors))))):
+        return NotFinite(0, 0)
+    floats = list(_floats(tensors))
     found = []
-    for i in (i for i, total in enumerate(sums) if not math.isfinite(total)):
+    for i in (i for i, total in enumerate(_sums(floats)) if not math.isfinite(total)):
         for k, block in enumerate(floats[i].reshape(-1).split(BLOCK)):
             positions = _computable(block).isfinite().logical_not_().nonzero()
             if len(positions):
                 found.append((len(positions), i, k, int(positions.sum())))
     return NotFinite(sum(x[0] for x in found), _checksum(found) if found else 0)
+
+
+def _floats(tensors: Iterable[torch.Tensor]) -> Iterator[torch.Tensor]:
+    return (real(t) for t in tensors if t.is_floating_point() or t.is_complex())
+
+
+def _sums(floats: Iterable[torch.Tensor]) -> list[torch.Tensor]:
+    return to_host([_computable(t).sum().reshape(1) for t in floats])
 
 
 def _computable(t: torch.Tensor) -> torch.Tensor:
