@@ -2,7 +2,7 @@
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-round bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
-.PHONY: bench-links bench-goodput bench-machines bench-return bench-growth bench-launchers
+.PHONY: bench-wide bench-links bench-goodput bench-machines bench-return bench-growth bench-launchers
 .PHONY: bench-fine-tuning bench-flower bench-sites bench-run-server bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -67,6 +67,9 @@ bench-join: build ## time from tributary.join to the first step with 124 M param
 
 bench-clients: build ## federated Python clients: through the broker against tributary.join, and simulate against a plain loop
 	for figure in broker simulate; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_clients.py $$figure || exit; done
+
+bench-wide: build ## each feature beside its peer, at two sizes; WIDE='--seed 7 csv' repeats a row; needs make python-current
+	TRIBUTARY_PS=$(CURDIR)/bin/ps TRIBUTARY_WORKER=$(CURDIR)/bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_wide.py $(WIDE)
 
 bench-fine-tuning: build ## federated LoRA: a round against a plain loop, and the loss by server rate; needs make python-current
 	for figure in round rates; do OMP_NUM_THREADS=1 TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(CURRENT_PYTHON) python/benchmarks/bench_fine_tuning.py $$figure || exit; done
