@@ -115,7 +115,7 @@ class Testbed(contextlib.ExitStack):
         if self.start(*command, **env).wait(600):
             raise RuntimeError(f"{' '.join(command)} has failed")
 
-    def fork(self, function: Callable[..., None], *args: object) -> Any:
+    def fork(self, function: Callable[..., object], *args: object) -> Any:
         """Calls a function in a new process, which need not import torch again."""
 
         def child() -> None:

@@ -65,8 +65,8 @@ def arrays(path: Path) -> tuple[np.ndarray, np.ndarray]:
 @row("csv-wide", "CSV, {} columns", 2000, "pandas", is_wide=True)
 @row("csv", "CSV, {} rows", 50_000, "pandas")
 def reading(given: Input, columns: int = 20, is_wide: bool = False, **options: str) -> tuple[Trial, Trial]:
-    shape = (given.about(100), given.size) if is_wide else (given.size, given.about(columns))
-    path = table(given, *shape, **options)
+    rows, columns = (given.about(100), given.size) if is_wide else (given.size, given.about(columns))
+    path = table(given, rows, columns, **options)
     return command("data", path), lambda: arrays(path)
 
 
@@ -124,7 +124,7 @@ class Study:
         self.parts = list(zip(np.array_split(x[held_out:], clients), np.array_split(y[held_out:], clients)))
         self.random = np.random.default_rng(0)
         shapes = (x.shape[1], HIDDEN), HIDDEN, (HIDDEN, CLASSES), CLASSES
-        self.first = [self.random.normal(0, 0.1, shape).astype(np.float32) for shape in shapes]
+        self.first: Weights = [self.random.normal(0, 0.1, shape).astype(np.float32) for shape in shapes]
 
     def evaluate(self, w: Weights) -> None:
         for x in self._held_out:

@@ -215,7 +215,7 @@ def loss(given: Input) -> tuple[Trial, Trial]:
             function(logits, labels).backward()
             tick()
 
-    def generalized(*batch: Any) -> torch.Tensor:
-        return (1 - F.cross_entropy(*batch, reduction="none").mul(-0.7).exp()).mean() / 0.7
+    def generalized(z: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+        return (1 - F.cross_entropy(z, y, reduction="none").mul(-0.7).exp()).mean() / 0.7
 
     return lambda: repeat(tributary.loss("active_passive", kind="gce")), lambda: repeat(generalized)

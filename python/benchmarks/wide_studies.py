@@ -43,9 +43,8 @@ class Classifier(lightning.LightningModule):
 
 def hf_trainer(cls: type, model: Classifier, count: int, steps: int) -> Any:
     args = transformers.TrainingArguments("out", max_steps=steps, use_cpu=True, disable_tqdm=True, save_strategy="no")
-    return cls(
-        model, args, train_dataset=torch.utils.data.StackDataset(**dict(zip(("x", "labels"), examples(count).tensors)))
-    )
+    columns: dict[str, Any] = dict(zip(("x", "labels"), examples(count).tensors))
+    return cls(model, args, train_dataset=torch.utils.data.StackDataset(**columns))
 
 
 @row("trainer", "a step of `Trainer`, {} examples", 100_000, "alone")
