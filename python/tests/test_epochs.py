@@ -5,9 +5,7 @@ import logging
 import multiprocessing
 import os
 import queue
-import tempfile
 import threading
-import types
 import unittest
 from unittest import mock
 
@@ -16,8 +14,6 @@ from torch.optim import lr_scheduler
 
 import tributary
 from cluster import HANG_SECONDS, Cluster
-from tributary._loop.due import Due
-from tributary._loop.epoch_ends import EpochEnds
 
 torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds, which forked processes would repeat
@@ -178,7 +174,7 @@ class Epochs(Jobs):
                 self.assert_warned(lines, *(f"code after the batches of epoch {step // 3 - 1}" for step in restarts if step % 3 == 0))
 
     def test_taking_the_lead(self):
-        """The leading process leaves instead of validating. The other one validates, and says what it lacks."""
+        """The leading process leaves instead of validating. The other one validates."""
         def run(model):
             opt = self.wrap(model, steps=9, ranks=2, settings={"workers": 2})
             led_first = opt.leads
@@ -193,19 +189,8 @@ class Epochs(Jobs):
         validated = []
         with warnings() as lines:
             side_by_side(run)
-        self.assert_warned([line for line in lines if line.startswith("job")], "takes the lead after epoch 1",
-                           "leads from step 6 on, without the variables")
+        self.assert_warned([line for line in lines if line.startswith("job")], "takes the lead after epoch 1")
         self.assertEqual(validated, [(0, 3), (1, 6), (2, 9)])
-
-    def test_a_launch_names_the_lost_variables_of_a_leader_once(self):
-        with tempfile.TemporaryDirectory() as folder, mock.patch.dict(os.environ, TRIBUTARY_RUN_FOLDER=folder):
-            said = []
-            for job in "stores", "first", "second":
-                member = types.SimpleNamespace(job=job, leads=False, has_store=job == "stores", warn=lambda *words: said.append(words))
-                ends = EpochEnds(types.SimpleNamespace(member=member, due=Due(step=3)))
-                for member.leads in False, True:
-                    ends.note_lead(None)
-        self.assertEqual([words[1] for words in said], ["first"])
 
     def test_only_a_continued_launch_repeats_the_end_of_an_epoch(self):
         """Each process leaves after one epoch's end."""

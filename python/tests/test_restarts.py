@@ -51,15 +51,6 @@ class Store(Loops):
         versions = self.train(opt, model, until, before, after, lambda: setattr(state, "epochs", state.epochs + 1))
         return ([*vars(state).values(), float(total)], flat(model).tolist()), versions
 
-    def test_only_a_script_without_store_is_advised_to_use_it(self):
-        for job, store in ("forgets", None), ("keeps", {"best": 0.0}):
-            model = network()
-            self.train(self.wrap(model, job, steps=3, store=store), model, until=1)
-            with self.subTest(job), self.assertLogs("tributary") as logs:
-                self.train(self.wrap(model, job, steps=3, store=store), model)
-            (resumed,) = (line for line in logs.output if "resuming at step" in line)
-            self.assertEqual("store=" in resumed, store is None, resumed)
-
     def test_restart_replays_one_iteration(self):
         with warnings() as lines:
             calm, _ = self.counting("calm")

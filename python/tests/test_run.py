@@ -239,7 +239,7 @@ class Run(Launch):
         (self.dir / "hold").unlink()
         resumed = self.run_to_end("-n", "2", "fit.py")
         self.assertIn(f'resuming job "fit" from its checkpoint at step {step} of 600', resumed)
-        self.assertIn("with its parameters; to start over, use tributary run --fresh. The script's own variables", resumed)
+        self.assertIn("with its parameters; to start over, use tributary run --fresh", resumed)
         self.assertEqual(self.result(resumed), self.result(self.run_to_end("--ranks", "2", "--fresh", "fit.py")))
 
     def test_ctrl_c_stops_learners(self):

@@ -87,7 +87,7 @@ class TwoJobs(Jobs):
         """Jobs that are trained one after the other share no loop."""
         for until in (STEPS - 1, None):
             models = network(), network()
-            jobs = [self.wrap(model, i, steps=STEPS) for i, model in enumerate(models)]
+            jobs = [self.wrap(model, i, steps=STEPS, keep=[]) for i, model in enumerate(models)]
             turns = 0
             for opt, model in zip(jobs, models):
                 for x, _ in opt.loader(numbered(32), 4, seed=0):

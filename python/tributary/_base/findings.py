@@ -15,9 +15,17 @@ FINDINGS = {
         "The processes of a group have different gradients in `step()`.",
         "Only those of its first process count.",
     ),
+    "lost-with-number": (
+        "The loop keeps weights in memory beside its best score, or sets something up only while its counter is 0.",
+        "A restarted process has the number, and lacks the rest.",
+    ),
     "overflows": ("A `GradScaler` has dropped 50 gradients of one rank in a row.", "The job trains without them."),
     "same-batches": ("A loop draws its own batches, and another process draws the same ones.", "Both count."),
     "second-pass": ("The loop iterates over an epoch's batches again.", "That pass is empty."),
+    "shifting-index": (
+        "The index of `enumerate(batches)` decides on `step()` or on a learning rate.",
+        "A restart or a takeover changes the result.",
+    ),
     "step-in-backward": ("`step()` runs within `backward()`, before all gradients exist.", "Each call is a step."),
     "sync-batch-norm": (
         "The model has a `SyncBatchNorm`, and the job has several ranks.",

@@ -32,6 +32,11 @@ class Variable:
         except (AttributeError, ValueError):  # An empty cell raises ValueError.
             return _UNSET
 
+    def write(self, value: Any) -> None:
+        """Assigns a value, to which `restore` returns from now on."""
+        self.value = value
+        self.restore()
+
     def restore(self) -> None:
         """Undoes an assignment."""
         if self.value is _UNSET:

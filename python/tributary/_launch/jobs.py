@@ -27,29 +27,20 @@ def members() -> list[Any]:
     return listed(_members)
 
 
-def say_resumed(job: str, step: int, steps: int, keeps_state: bool = False) -> None:
+def say_resumed(job: str, step: int, steps: int) -> None:
     """Logs that the parameters are those of an existing job.
 
-    It is a warning, since Python shows nothing lower by default. Under `tributary run`, each part is said once.
-    `keeps_state` says that `store=` or a framework's adapter restores the best metric and the like.
+    It is a warning, since Python shows nothing lower by default. Under `tributary run`, it is said once.
     """
     if not run_folder.is_first_time("resumed", job, step):
         return
-    variables = (
-        ". The script's own variables, such as a best metric, are reset unless they are in store= or it loads them"
-    )
     advice = (
         "use tributary run --fresh"
         if os.environ.get("TRIBUTARY_RUN") == "own"
         else f"call tributary.delete({job!r}) first"
     )
     log.warning(
-        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s%s",
-        job,
-        step,
-        steps,
-        advice,
-        variables if not keeps_state and run_folder.is_first_time("variables") else "",
+        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s", job, step, steps, advice
     )
 
 

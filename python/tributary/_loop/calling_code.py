@@ -15,7 +15,7 @@ def _is_users(names: dict[str, Any], reach: Reach) -> bool:
     return "__name__" not in names or reach.is_users(names["__name__"])
 
 
-def _frames(reach: Reach) -> Iterator[types.FrameType]:
+def user_frames(reach: Reach) -> Iterator[types.FrameType]:
     """Yields the user's frames on the stack, beginning with the one that has called this package."""
     frame = inspect.currentframe()
     while frame is not None:
@@ -26,7 +26,7 @@ def _frames(reach: Reach) -> Iterator[types.FrameType]:
 
 def words_of_caller() -> set[str]:
     """Returns the names that the function or script uses which has called this package."""
-    frame = next(_frames(Reach()), None)
+    frame = next(user_frames(Reach()), None)
     return set() if frame is None else words_in(frame.f_code)
 
 
@@ -38,7 +38,7 @@ def words_reached(*roots: Any) -> set[str]:
     reach = Reach()
     words: set[str] = set()
     found = list(roots)
-    for frame in _frames(reach):
+    for frame in user_frames(reach):
         own = words_in(frame.f_code)
         words |= own
         names = dict(frame.f_globals)

@@ -25,6 +25,7 @@ class Parts:
         objects: The other objects that have a `state_dict`.
         small: Those of them whose whole state travels in the notes.
         fields: All else that travels there.
+        seen: All objects that belong to `store=`, by their ids.
     """
 
     def __init__(self, model: torch.nn.Module, store: object) -> None:
@@ -33,7 +34,7 @@ class Parts:
         self.fields: list[Fields] = []
         self._model = model
         self._known = {address(t): t for t in (*model.parameters(), *model.buffers())} if store is not None else {}
-        self._seen: dict[int, object] = {}
+        self.seen: dict[int, object] = {}
         self._plain: list[object] = []  # the objects without a state_dict
         self._add(store, "store")
         for x in self._plain:
@@ -46,7 +47,7 @@ class Parts:
     def _add(self, x: object, where: str) -> None:
         if x is None:
             return
-        self._seen[id(x)] = x
+        self.seen[id(x)] = x
         if isinstance(x, torch.Tensor):
             self._add_buffers("in store=" if where == "store" else where, x)
         elif isinstance(x, torch.nn.Module):
@@ -101,7 +102,7 @@ class Parts:
 
     def _add_referred(self, x: object, where: str) -> None:
         """Adds an object to which an attribute refers, unless it is code, or the job has its state already."""
-        if id(x) in self._seen or isinstance(x, torch.optim.Optimizer):
+        if id(x) in self.seen or isinstance(x, torch.optim.Optimizer):
             return
         if isinstance(x, torch.nn.Module):
             trained = {id(p) for p in self._model.parameters() if p.requires_grad}
@@ -110,7 +111,7 @@ class Parts:
         elif isinstance(x, Stateful) and not isinstance(x, type):
             self._add(x, where)
         elif _has_only_attributes(x):
-            self._seen[id(x)] = x
+            self.seen[id(x)] = x
             self.fields.append(Numbers(where, x))
 
     def _divide_objects(self) -> None:

@@ -25,6 +25,7 @@ class Stored:
         outside: A module that holds, and so names, those of them that are not the model's.
         objects: The objects with a `state_dict` that are no modules.
         small: Those of them whose whole state travels in the notes.
+        ids: The ids of all objects that it was given.
         has_entries: Whether a dictionary, or an object without `state_dict`, has plain values.
     """
 
@@ -32,6 +33,7 @@ class Stored:
         parts = Parts(model, store)
         self.objects = parts.objects
         self.small = parts.small
+        self.ids = frozenset(parts.seen)
         self.has_entries = any(isinstance(f, Attributes) and f.has_plain_values() for f in parts.fields)
         self._model = model
         self._holder = torch.nn.Module()

@@ -129,7 +129,7 @@ class Synchronous(Ranked):
     def __init__(
         self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict
     ) -> None:
-        self.optimizer = self.job = wrap(model, optimizer, clip=clip, _open={"keeps_state": True}, **options)
+        self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
         self._follow(self.job, 1)
 
     @property

@@ -36,6 +36,7 @@ class Recipe(Check):
         self._has_rate = bool(description.options.get("lr"))
         self._data: Optional[Data] = None
         self._loaders: weakref.WeakSet[object] = weakref.WeakSet()  # those that have given an account
+        self.kept: Callable[[], str] = str  # says which of the loop's numbers the job keeps
         self._line = ""  # from the first push until it is printed
         self._is_said = member.session is None
 
@@ -64,6 +65,8 @@ class Recipe(Check):
         known = rates if self._has_rate or any(rates) else []  # A warm-up may begin at 0, and some rules have no rate.
         data = self._data if len(self._loaders) < 2 else None  # Of several loaders, none knows the whole step.
         self._line = describe(member.ranks, member.site.size, member.steps, data, known, member.kind.checks_changes)
+        if kept := self.kept():
+            self._line += f"; {kept}"
 
     def pulled(self) -> None:
         """Prints the line once the first step has been made. It is no warning, so it bypasses `logging`."""

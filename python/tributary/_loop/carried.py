@@ -1,0 +1,242 @@
+"""Reads from a loop's source which of its names carry the training's progress from one iteration to the next.
+
+Those are counters, sums and best scores. A latch is different: in `if stage != applied: applied = stage; set_up()`, it
+says what this process has set up, so a restarted process must not get it. Names are the keys of `syntax.key_of`.
+"""
+
+import ast
+import collections
+import enum
+import re
+from typing import Iterable, Iterator, NamedTuple, Optional, Sequence
+
+from .._base.syntax import FUNCTIONS, Function, assignments, calls_in, key_of, keys_in, own_nodes, word_of
+
+_CLOCK = re.compile(r"(time|monotonic|perf_counter|process_time|default_timer|timer|now)(_ns)?")
+_BY_SIZE = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+_COPIES = {"state_dict", "deepcopy"}
+
+
+class Role(enum.Enum):
+    """What a loop does with a number."""
+
+    COUNTER = enum.auto()  # It adds to the number.
+    VALUE = enum.auto()  # It scales the number, or sets it now and then.
+    SCORE = enum.auto()  # It compares the number by size and replaces it. A whole number of this kind is a latch.
+
+
+class Write(NamedTuple):
+    """An assignment that the loop may run."""
+
+    target: ast.expr
+    value: ast.expr
+    tests: tuple[ast.expr, ...]  # those on which it depends
+    block: Sequence[ast.stmt]  # the statements beside it
+    function: str  # the called function that has it, or "" for the loop itself
+    file: str
+
+    @property
+    def key(self) -> str:
+        return key_of(self.target)
+
+    @property
+    def updates(self) -> bool:
+        """Whether the new value depends on the old one."""
+        return self.key in keys_in(self.value)
+
+    @property
+    def adds(self) -> bool:
+        return self.updates and isinstance(getattr(self.value, "op", None), (ast.Add, ast.Sub))
+
+
+class Loss(NamedTuple):
+    """Something that the loop makes along with a kept number, and that a restarted process would lack."""
+
+    number: str
+    write: Write
+
+
+class Carried:
+    """Collects the code of a loop and of the functions that it calls, and then judges names.
+
+    Attributes:
+        words: The names that this code uses.
+    """
+
+    def __init__(self) -> None:
+        self.words: set[str] = set()
+        self._writes: dict[str, list[Write]] = collections.defaultdict(list)
+        self._nodes: list[ast.AST] = []
+        self._by_size: set[str] = set()
+        self._tested: set[str] = set()
+
+    def add_loop(self, loop: ast.stmt, file: str) -> None:
+        """Adds a loop, or another statement of a function that is running."""
+        self._add([loop], "", file, None)
+
+    def add_function(self, function: Function, file: str) -> None:
+        """Adds a function that the loop calls. Its own variables do not outlast the call."""
+        declared = (x for x in own_nodes(function) if isinstance(x, (ast.Global, ast.Nonlocal)))
+        self._add(function.body, function.name, file, {name for x in declared for name in x.names})
+
+    def _add(self, block: Sequence[ast.stmt], function: str, file: str, variables: Optional[set[str]]) -> None:
+        for target, value, tests, beside in _writes_in(block, (), in_for=False):
+            if variables is None or not isinstance(target, ast.Name) or target.id in variables:
+                self._writes[key_of(target)].append(Write(target, value, tests, beside, function, file))
+        self._writes.pop("", None)
+        nodes = [node for statement in block for node in ast.walk(statement)]
+        self._nodes += nodes
+        self.words |= {word_of(key_of(node)) for node in nodes}
+        for node in nodes:
+            if isinstance(node, ast.Compare) and isinstance(node.ops[0], _BY_SIZE):
+                self._by_size |= _operands(node)
+            elif isinstance(node, (ast.If, ast.IfExp)):
+                self._tested |= _operands(node.test)
+
+    def owners(self, key: str) -> set[str]:
+        """Returns the last names of the objects whose attribute or entry the code assigns to."""
+        return {word_of(key_of(getattr(w.target, "value"))) for w in self._writes.get(key, ())}
+
+    def gets_numbers(self, key: str) -> bool:
+        """Reports whether a name that begins as None seems to get numbers."""
+        values = [w.value for w in self._writes.get(key, ())]
+        is_plain = all(calls_in([x]) <= {"item", "float", "int", "min", "max"} for x in values)
+        has_text = any(isinstance(x, (ast.JoinedStr, ast.List, ast.Dict, ast.Tuple, ast.DictComp)) for x in values)
+        return key in self._by_size or (is_plain and not has_text)
+
+    def depends_on_past(self, key: str) -> bool:
+        """Reports whether some assignment is not simply made again in each iteration."""
+        return any(w.updates or w.tests for w in self._writes.get(key, ()))
+
+    def roles(self) -> dict[str, Role]:
+        """Returns the names that carry progress."""
+        clocks = self._clocks()
+        roles = {key: self._role(key, writes) for key, writes in self._writes.items() if key not in clocks}
+        repeated = self.repeated()
+        return {key: role for key, role in roles.items() if role is not None and key not in repeated}
+
+    def _role(self, key: str, writes: list[Write]) -> Optional[Role]:
+        anew = [w for w in writes if not (w.updates or w.tests or w.function)]
+        if anew:  # The last epoch's score is carried, and a sum that begins in each epoch is not.
+            is_previous = key in self._by_size and not any(w.updates or _is_constant(w.value) for w in writes)
+            return Role.SCORE if is_previous else None
+        if self._is_latch(key):
+            return Role.SCORE if key in self._by_size and not any(w.adds for w in writes) else None
+        return Role.COUNTER if any(w.adds for w in writes) else Role.VALUE
+
+    def _is_latch(self, key: str) -> bool:
+        """Reports whether a name changes only after a test of itself."""
+        writes = self._writes[key]
+        if additions := [w for w in writes if w.adds]:
+            return all(key in keys_in(*w.tests) for w in additions)
+        if any(w.updates for w in writes):  # as in `if lr > least: lr /= 2`
+            return False
+        return all(
+            any(key in _operands(test) for test in w.tests) or (bool(w.function) and key in self._tested)
+            for w in writes
+        )
+
+    def repeated(self) -> set[str]:
+        """Returns the names that change along with a latch. A restarted process makes those changes again."""
+        latches = [key for key in self._writes if self._is_latch(key) and not self._seems_score(key)]
+        blocks = [w.block for key in latches for w in self._writes[key]]
+        nodes = {node for block in blocks for node in own_nodes(*block)}
+        called = calls_in(statement for block in blocks for statement in block)
+        updates = {key: [w for w in writes if w.updates] for key, writes in self._writes.items()}
+        return {key for key, of in updates.items() if of and all(w.target in nodes or w.function in called for w in of)}
+
+    def _seems_score(self, key: str) -> bool:
+        is_score = self._role(key, self._writes[key]) is Role.SCORE
+        return is_score and bool(re.search("best|loss|acc|score|metric", key, re.IGNORECASE))
+
+    def _clocks(self) -> set[str]:
+        """Returns the names that have a clock's reading, or a sum of such."""
+        clocks: set[str] = set()
+        while True:
+            found = {key for key, of in self._writes.items() if any(_is_time(w.value, clocks) for w in of)}
+            if found == clocks:
+                return clocks
+            clocks = found
+
+    def losses(self, kept: set[str]) -> Iterator[Loss]:
+        """Yields what a process would lack if it got only the numbers `kept`."""
+        writes = [w for of in self._writes.values() for w in of if w.key not in kept]
+        for key in sorted(kept):
+            blocks = [w.block for w in self._writes[key] if w.tests and key in self._by_size and not w.adds]
+            for w in writes:
+                if any(w.block is block for block in blocks) and calls_in([w.value]) & _COPIES and self._is_read(w):
+                    yield Loss(key, w)
+            if all(w.adds and isinstance(getattr(w.value, "right"), ast.Constant) for w in self._writes[key]):
+                yield from (Loss(key, w) for w in writes if self._sets_up(key, w))
+
+    def _sets_up(self, counter: str, w: Write) -> bool:
+        """Reports whether an assignment runs only while a counter is at its start."""
+        blocks = [x.body for x in self._nodes if isinstance(x, ast.If) and _is_start(counter, x.test)]
+        inside = {node for block in blocks for node in own_nodes(*block)}
+        outside = (x for x in self._nodes if isinstance(x, ast.Call) and x not in inside)
+        if w.target not in inside and w.function not in calls_in(inside) - {word_of(key_of(x.func)) for x in outside}:
+            return False
+        is_renewed = any(not (other.tests or other.function or other.updates) for other in self._writes[w.key])
+        return not is_renewed and not _is_time(w.value, set()) and (w.key[0] == "." or self._is_read(w))
+
+    def _is_read(self, w: Write) -> bool:
+        """Reports whether an assignment's block is not the only user of the value. Code after the loop may be one."""
+        inside = set(own_nodes(*w.block))
+        reads = [x for x in self._nodes if key_of(x) == w.key and isinstance(getattr(x, "ctx"), ast.Load)]
+        return not reads or any(x not in inside for x in reads)
+
+
+def _writes_in(
+    block: Sequence[ast.stmt], tests: tuple[ast.expr, ...], in_for: bool
+) -> Iterator[tuple[ast.expr, ast.expr, tuple[ast.expr, ...], Sequence[ast.stmt]]]:
+    for node in block:
+        yield from ((target, value, tests, block) for target, value in assignments(node))
+        if isinstance(node, ast.For):
+            yield from ((x, ast.Constant(0), (), block) for x in ast.walk(node.target) if isinstance(x, ast.Name))
+        if not isinstance(node, (*FUNCTIONS, ast.ClassDef)):
+            parts = [node, *getattr(node, "handlers", ()), *getattr(node, "cases", ())]
+            for inner in (getattr(part, name, []) for part in parts for name in ("body", "orelse", "finalbody")):
+                yield from _writes_in(inner, tests + _test_of(node, in_for), in_for or isinstance(node, ast.For))
+
+
+def _test_of(node: ast.stmt, in_for: bool) -> tuple[ast.expr, ...]:
+    """Returns the test of a statement. One that only ends the training counts as a test of no name."""
+    if isinstance(node, ast.If):
+        ends = any(isinstance(branch[-1], ast.Break) for branch in (node.body, node.orelse) if branch)
+        return (ast.Constant(True) if ends else node.test,)
+    if isinstance(node, ast.While) and in_for:  # A loop that catches up with the epoch trains nothing.
+        trains = calls_in([node]) & {"next", "step", "backward"} or any(type(x) is ast.For for x in ast.walk(node))
+        return () if trains else (node.test,)
+    return ()
+
+
+def _operands(test: ast.expr) -> set[str]:
+    """Returns the names that a test compares as they are, or whose truth it asks for."""
+    if isinstance(test, ast.BoolOp):
+        return {key for value in test.values for key in _operands(value)}
+    if isinstance(test, ast.UnaryOp):
+        return _operands(test.operand)
+    return set(map(key_of, (test.left, *test.comparators) if isinstance(test, ast.Compare) else (test,)))
+
+
+def _is_start(counter: str, test: ast.expr) -> bool:
+    """Reports whether a test holds only if a counter is 0 or 1."""
+    if isinstance(test, ast.BoolOp):
+        return isinstance(test.op, ast.And) and any(_is_start(counter, value) for value in test.values)
+    if isinstance(test, ast.UnaryOp):
+        return isinstance(test.op, ast.Not) and key_of(test.operand) == counter
+    if not isinstance(test, ast.Compare) or key_of(test.left) != counter or not isinstance(test.ops[0], ast.Eq):
+        return False
+    return isinstance(test.comparators[0], ast.Constant) and test.comparators[0].value in (0, 1)
+
+
+def _is_constant(value: ast.expr) -> bool:
+    return not keys_in(value) - {"float", "torch", ".zeros", ".tensor", "device"}
+
+
+def _is_time(value: ast.expr, clocks: Iterable[str]) -> bool:
+    if isinstance(value, ast.BinOp):
+        return _is_time(value.left, clocks) or _is_time(value.right, clocks)
+    if isinstance(value, ast.Call):
+        return not value.args and bool(_CLOCK.fullmatch(word_of(key_of(value.func))))
+    return key_of(value) in clocks

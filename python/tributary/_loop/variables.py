@@ -1,0 +1,189 @@
+"""Saves and loads the counters and best scores of a script's loop, and the learning rates that it sets by hand."""
+
+import json
+import sys
+import threading
+import types
+from typing import Any, Optional
+
+import torch
+
+from .._base.script_files import shown
+from .._base.syntax import word_of
+from .._base.threads import current_frames
+from ..errors import Invalid
+from .carried import Role
+from .description import JobDescription
+from .fields import Texts
+from .loop_search import Found, LoopSearch
+from .member import Member
+from .objects import from_text, to_text
+from .places import is_number
+from .rates import Rates
+
+RATES = "the learning rate"  # its label among the numbers
+
+
+class Number:
+    """One kept number.
+
+    It travels only once it has changed, so that a setting which the user edits between two launches has its effect. A
+    counter travels always, because a restarted script may begin it elsewhere, as with `step = opt.version`.
+    """
+
+    def __init__(self, found: Found, role: Role, travels: bool) -> None:
+        self._place = found.place
+        first = found.place.read()
+        self._tensor = first if isinstance(first, torch.Tensor) else None  # The script may have another name for it.
+        self._first = to_text(first, "") if is_number(first) else None
+        self._may_be_latch = role is Role.SCORE and "best" not in found.key.lower()
+        self.travels = travels or (role is Role.COUNTER and type(first) is int)
+        self.is_certain = not (self._may_be_latch and type(first) is int)
+
+    def save(self) -> Optional[str]:
+        """Returns the value for the notes, or None if they need none."""
+        value = self._place.read()
+        if not is_number(value) or (self._may_be_latch and type(value) is int):
+            return None
+        text = to_text(value, "")
+        self.travels = self.travels or text != self._first
+        return text if self.travels else None
+
+    def load(self, text: Optional[str], device: torch.device) -> None:
+        """Loads a result of `save`."""
+        self.travels = self.travels or text is not None
+        old = self._place.read()
+        if text is None and self._may_be_latch and type(old) is int:
+            return
+        text = text or self._first
+        if text is None or not is_number(old) or text == to_text(old, ""):
+            return
+        new = from_text(text, device)
+        if old is self._tensor and isinstance(old, torch.Tensor) and getattr(new, "dtype", None) == old.dtype:
+            old.data.copy_(new.reshape(old.shape))
+        else:
+            self._place.write(new)
+
+
+class Stack:
+    """Finds running functions of the thread that has made it. Autograd may ask from another thread."""
+
+    def __init__(self) -> None:
+        self._thread = threading.get_ident()
+
+    def __call__(self, code: types.CodeType) -> Optional[types.FrameType]:
+        frame: Any = sys._getframe(1) if threading.get_ident() == self._thread else current_frames().get(self._thread)
+        while frame is not None and frame.f_code is not code:
+            frame = frame.f_back
+        return frame
+
+
+class Variables:
+    """The numbers that the job keeps for a loop. It is false while there are none."""
+
+    def __init__(self, member: Member, rates: Rates, description: JobDescription) -> None:
+        self._member = member
+        self._rates = rates
+        self._keep = description.keep
+        # The ids of the objects whose state the job has already.
+        self._taken = {*description.store.ids, *map(id, description.tensors.buffers.values())}
+        self._numbers: dict[str, Number] = {}
+        self._first_rates: Optional[list[float]] = None  # if the rates are kept
+        self._rates_travel = False
+        self._sets_rates = False
+        self._has_source = True
+        self._has_searched = False
+
+    def __bool__(self) -> bool:
+        return bool(self._numbers) or self._sets_rates
+
+    def find(self) -> None:
+        """Looks at the loop that is beginning. An epoch's own sums do not exist yet."""
+        self._has_searched = True
+        if self._keep == ():
+            return
+        search = LoopSearch(Stack(), self._taken, self._keep or ())
+        if self._keep is not None:
+            self._take_named(search, self._keep)
+        elif not any(map(self._is_other_job, search.optimizers)):  # That job would make a step in a replay.
+            self._take_found(search)
+
+    def _is_other_job(self, optimizer: object) -> bool:
+        member = getattr(vars(optimizer).get("_loop"), "member", self._member)
+        return member is not self._member and member.trains
+
+    def _take_named(self, search: LoopSearch, labels: tuple[str, ...]) -> None:
+        found = {**{x.label: x for x in search.passed}, **search.numbers}
+        for label in set(labels) - found.keys() - {RATES}:
+            raise Invalid(
+                f"keep= has {label!r}, which is no single number when the loop begins: assign it before the loop, "
+                'name an attribute as in "self.step", and pass other state as store='
+            )
+        for label in filter(found.__contains__, labels):
+            self._add(found[label], Role.COUNTER, travels=label not in search.numbers)
+        self._sets_rates = RATES in labels
+        self._note_first_rates()
+
+    def _take_found(self, search: LoopSearch) -> None:
+        carried = search.carried
+        roles = carried.roles()
+        kept = [x for x in search.numbers.values() if x.key in roles]
+        kept = [x for x in kept if x.place.read() is not None or carried.gets_numbers(x.key)]
+        for x in kept:
+            self._add(x, roles[x.key])
+        for x in search.passed:
+            self._add(x, Role.VALUE, travels=True)
+        self._has_source = search.has_source
+        self._sets_rates = "[lr]" in roles and carried.depends_on_past("[lr]")
+        if "[lr]" not in carried.repeated():
+            self._note_first_rates()
+        certain = {x.key for x in kept if self._numbers[x.label].is_certain}
+        for number, write in carried.losses(certain):
+            self._member.refuse(
+                "lost-with-number",
+                f"job {self._member.job!r} keeps {word_of(number)}, so a restarted process would lack the "
+                f"{word_of(write.key)} of {shown(write.file)}:{write.target.lineno}: save the best weights to a file, "
+                "set things up before the loop or when they are None, or name the numbers to keep with keep=",
+            )
+
+    def _add(self, found: Found, role: Role, travels: bool = False) -> None:
+        """Adds a number. An earlier loop of the same job may have changed it."""
+        earlier = self._numbers.get(found.label)
+        self._numbers[found.label] = Number(found, role, travels or (earlier is not None and earlier.travels))
+
+    def _note_first_rates(self) -> None:
+        if self._first_rates is None:
+            self._first_rates = self._rates.of_loop()
+
+    def check_found(self) -> None:
+        """Refuses `keep=` in a loop that has no point at which to restore the numbers."""
+        if self._keep and not self._has_searched:
+            raise Invalid("keep= needs a loop over opt.epochs or opt.loader: use one, or pass a dictionary as store=")
+
+    def describe(self) -> str:
+        """Returns the words for the job's first line, or "" if there is nothing to say."""
+        if not self._has_source:
+            return "without the loop's source, the job keeps only the variables in keep="
+        names = [label for label, number in self._numbers.items() if number.is_certain]
+        names += [RATES] * (self._sets_rates and self._rates.are_set_by_hand())
+        return f"the job keeps {', '.join(names)}" if names else ""
+
+    def save(self) -> Texts:
+        """Returns the numbers that have to travel."""
+        saved = {label: text for label, number in self._numbers.items() if (text := number.save()) is not None}
+        if self and self._first_rates is not None and (self._rates_travel or self._rates.are_set_by_hand()):
+            rates = self._rates.of_loop()
+            self._rates_travel = self._rates_travel or rates != self._first_rates
+            if self._rates_travel:
+                saved[RATES] = json.dumps(rates)
+        return saved
+
+    def load(self, saved: Texts, device: torch.device) -> None:
+        """Loads a result of `save`."""
+        for label, number in self._numbers.items():
+            number.load(saved.get(label), device)
+        if self and self._first_rates is not None and (self._rates_travel or RATES in saved):
+            self._rates_travel = True
+            rates = json.loads(saved[RATES]) if RATES in saved else self._first_rates
+            if rates != self._rates.of_loop():
+                self._rates.put(rates)
