@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import os
-from typing import Any, Callable, Iterable
+from typing import Any, Callable, Iterable, Optional
 
 import torch
 import torch.nn.functional as F
@@ -57,8 +57,20 @@ def one_layer(width: int, _: int) -> nn.Module:
     return mlp(INPUTS, width, 2)
 
 
-@row("int4", "the same with `int4`", 500_000, "DDP", model=square_layers, settings={"encoding": {"push": "int4"}})
-@row("clipping", "the same with `clip_grad_norm_`", 500_000, "DDP", model=square_layers, clips=True)
+def clipped(train: Callable) -> Callable:
+    """`wrap` prepares a job for clipping if the code that calls it names the function, so only this one does."""
+    return lambda rank: train(rank, nn.utils.clip_grad_norm_)
+
+
+@row(
+    "int4",
+    "a step with `int4`, {} parameters",
+    500_000,
+    "DDP",
+    model=square_layers,
+    settings={"encoding": {"push": "int4"}},
+)
+@row("clipping", "a clipped step, {} parameters", 500_000, "DDP", model=square_layers, clips=True)
 @row("step-large", "a step, {} parameters", 500_000, "DDP", model=square_layers)
 @row("muon", "a step with Muon, {} parameters", 130_000, "DDP", model=square_layers, optimizer=muon, count=8)
 @row("external", "a step with `external`, {} tensors", 100, "DDP", model=ManyTensors, rule="external")
@@ -72,28 +84,29 @@ def stepping(
     steps = WARM_UP + count + 1
     data = examples(PROCESSES * batch * steps)
 
-    def train(rank: int, net: nn.Module, opt: Any, batches: Iterable) -> None:
+    def train(rank: int, net: nn.Module, opt: Any, batches: Iterable, clip: Optional[Callable]) -> None:
         tick = Steps(WARM_UP, count, rank == 0)
         for x, y in batches:
             opt.zero_grad()
             F.cross_entropy(net(x), y).backward()
-            if clips:
-                nn.utils.clip_grad_norm_(net.parameters(), 1.0)
+            if clip:
+                clip(net.parameters(), 1.0)
             opt.step()
             tick()
 
-    def worker(rank: int) -> None:
+    def worker(rank: int, clip: Optional[Callable] = None) -> None:
         net = model(given.size, length)
         settings = {"workers": PROCESSES, **options.pop("settings", {})}
         opt = tributary.wrap(net, optimizer(net), steps=steps, settings=settings, **options)
-        train(rank, net, opt, opt.loader(data, batch_size=batch))
+        train(rank, net, opt, opt.loader(data, batch_size=batch), clip)
         opt.close()
 
-    def peer(rank: int) -> None:
+    def peer(rank: int, clip: Optional[Callable] = None) -> None:
         net = with_ddp(model(given.size, length), rank, PROCESSES)
-        train(rank, net, optimizer(net), DataLoader(data, batch, sampler=range(rank, len(data), PROCESSES)))
+        train(rank, net, optimizer(net), DataLoader(data, batch, sampler=range(rank, len(data), PROCESSES)), clip)
 
-    return in_job(worker, PROCESSES), lambda: together(PROCESSES, peer)
+    ours, theirs = (clipped(side) if clips else side for side in (worker, peer))
+    return in_job(ours, PROCESSES), lambda: together(PROCESSES, theirs)
 
 
 @row("start", "`wrap` and a first step, {} tensors", 200, "DDP")
