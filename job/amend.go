@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
+
+	"tributary/layout"
 )
 
 // kept gives the reason why a field cannot change, for fields that have a more specific reason than that the results
@@ -38,9 +41,9 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 	if s.HasSecureSum() { // The number of clients follows the roster.
 		was.Federated.Clients = now.Federated.Clients
 	}
-	a, b := was.With(was.Changes(now)).tree(), now.tree()
+	a, b := was.With(was.Changes(now)).settingsTree(), now.settingsTree()
 	for _, name := range keysOf(a, b) {
-		if reflect.DeepEqual(a[name], b[name]) {
+		if reflect.DeepEqual(a[name], b[name]) && (name != "model" || slices.EqualFunc(s.Model.Tensors, to.Model.Tensors, sameTensor)) {
 			continue
 		}
 		why := cmp.Or(kept[name], "what it has computed so far depends on it")
@@ -67,6 +70,11 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 		return ps
 	}
 	return nil
+}
+
+func sameTensor(a, b layout.Tensor) bool {
+	return a.Name == b.Name && slices.Equal(a.Shape, b.Shape) && a.Buffer == b.Buffer && a.Merge == b.Merge &&
+		a.NoDecay == b.NoDecay && a.Init == b.Init && a.Group == b.Group
 }
 
 // KeepingRanks returns s, or a copy that names the number of ranks of old if s would take another number from its workers.

@@ -121,7 +121,7 @@ func (s *Spec) Changes(to *Spec) []Change {
 			}
 		}
 	}
-	a, b := s.tree(), to.tree()
+	a, b := s.settingsTree(), to.settingsTree()
 	for _, path := range slices.Sorted(maps.Keys(changeable)) {
 		if e := changeable[path]; e != onTraining || !s.IsSearch() {
 			walk(nil, strings.Split(path, "."), a, b, e)
@@ -132,7 +132,7 @@ func (s *Spec) Changes(to *Spec) []Change {
 
 // With returns a copy of s in which the given changes have been made.
 func (s *Spec) With(changes []Change) *Spec {
-	t := s.tree()
+	t := s.settingsTree()
 	for _, c := range changes {
 		put(t, c.keys, c.to)
 	}
@@ -144,11 +144,19 @@ func (s *Spec) With(changes []Change) *Spec {
 	if err != nil {
 		panic(err) // Every value comes from the same field of a specification.
 	}
+	out.Model.Tensors = slices.Clone(s.Model.Tensors)
 	return out
 }
 
 // tree is a decoded JSON object. Its numbers are json.Number, so that large integers stay exact.
 type tree = map[string]any
+
+// settingsTree is [Spec.tree] without the model's tensors, which are many and never change.
+func (s *Spec) settingsTree() tree {
+	settings := *s
+	settings.Model.Tensors = nil
+	return settings.tree()
+}
 
 func (s *Spec) tree() (t tree) {
 	b, err := json.Marshal(s)

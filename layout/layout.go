@@ -17,10 +17,12 @@ import (
 // 1 MiB of float32, which is where NATS throughput is flat.
 const MaxChunkLen = 1 << 18
 
+// MaxTensors is the greatest number of tensors in a model, with its buffers.
+const MaxTensors = 1 << 16
+
 const (
 	minChunkLen  = 256
 	wantedChunks = 32 // of a small model; jobs say themselves how many they want
-	maxTensors   = 1 << 16
 	maxParams    = 1 << 40
 	maxChunks    = maxParams / MaxChunkLen
 )
@@ -88,8 +90,8 @@ type Tensor struct {
 	Init    Init `json:"init,omitzero" yaml:"init,omitempty"`
 
 	// Group selects the tensor's update rule: 0 is the default rule, and i is the i-th entry of the job's
-	// optimizer.groups. It is not serialized, because it is derived from the job's name patterns.
-	Group int `json:"-" yaml:"-"`
+	// optimizer.groups. The job's patterns set it for the tensors that have 0.
+	Group int `json:"group,omitempty" yaml:"group,omitempty"`
 	// Offset is the index of the tensor's first element in the parameter
 	// vector; Len its number of elements. Both are set by [New].
 	Offset int `json:"-" yaml:"-"`
@@ -133,8 +135,12 @@ var ErrLayout = errors.New("bad model layout")
 // New validates tensors, computes their offsets and splits the parameter vector into chunks of chunkLen parameters. If
 // chunkLen is 0, New chooses a length that splits small models into at most 32 chunks.
 func New(tensors []Tensor, chunkLen int) (*Layout, error) {
-	if len(tensors) == 0 || len(tensors) > maxTensors {
-		return nil, fmt.Errorf("%w: %d tensors, want 1 to %d", ErrLayout, len(tensors), maxTensors)
+	if len(tensors) > MaxTensors {
+		return nil, fmt.Errorf("%w: the model has %d trained tensors and buffers, and a job takes %d: stack tensors of one shape, or freeze some",
+			ErrLayout, len(tensors), MaxTensors)
+	}
+	if len(tensors) == 0 {
+		return nil, fmt.Errorf("%w: 0 tensors, want 1 to %d", ErrLayout, MaxTensors)
 	}
 	l := &Layout{Tensors: append([]Tensor(nil), tensors...)}
 	seen := make(map[string]bool, len(tensors))

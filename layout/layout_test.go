@@ -182,7 +182,7 @@ func TestHostileShapes(t *testing.T) {
 		"unknown init":    {{Name: "a", Shape: []int{1}, Init: Init{Kind: "magic"}}},
 		"NaN init":        {{Name: "a", Shape: []int{1}, Init: Init{Uniform, math.NaN()}}},
 		"infinite init":   {{Name: "a", Shape: []int{1}, Init: Init{Normal, math.Inf(-1)}}},
-		"too many":        make([]Tensor, maxTensors+1),
+		"too many":        make([]Tensor, MaxTensors+1),
 		"many dimensions": {{Name: "a", Shape: slices.Repeat([]int{2}, 64)}},
 	} {
 		if l, err := New(ts, 0); !errors.Is(err, ErrLayout) {

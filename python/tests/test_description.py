@@ -24,7 +24,7 @@ class Description(unittest.TestCase):
 
     def test_groups_become_those_of_the_job(self):
         job = self.describe({"lr": 0.1}, param_groups=[{"params": self.model[0].bias, "lr": 0.5, "maximize": True}])
-        self.assertEqual(job.options["settings"], {"optimizer": {"groups": [{"match": ["0.bias"], "hyper": {"lr": 0.5}}]}})
+        self.assertEqual(job.options["settings"], {"optimizer": {"groups": [{"tensors": ["0.bias"], "hyper": {"lr": 0.5}}]}})
         self.assertEqual((job.options["lr"], job.options["maximize"], job.rate_of), (0.1, ["0.bias"], [0, 1]))
 
     def test_stored_tensors_become_buffers(self):

@@ -14,7 +14,7 @@ from torch import optim
 from torch.optim import lr_scheduler
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
 
 torch.set_num_threads(1)
 TORCH_1 = torch.__version__.startswith("1.")
@@ -100,6 +100,32 @@ class Wrap(unittest.TestCase):
                 train(model, self.wrap(model, optimizers, steps=30), first)
                 self.assert_close(model, twin, within)
                 self.assertTrue(torch.equal(model.other.weight, Net().other.weight))
+
+    def check_many(self, tensors, groups, name="w"):
+        """Compares three steps of many tensors with torch's, and returns the optimizer."""
+        def make():
+            torch.manual_seed(0)
+            model = torch.nn.ParameterDict({f"{name}{i}": torch.nn.Parameter(torch.randn(2)) for i in range(tensors)})
+            params = list(model.parameters())
+            return model, optim.AdamW([{"params": params[i::groups], "lr": 0.1 * 0.99 ** i} for i in range(groups)], foreach=True)
+
+        (model, optimizer), (twin, plain) = make(), make()
+        wrapped = self.wrap(model, optimizer, steps=3, settings={}, recompute=False)
+        for net, opt in (model, wrapped), (twin, plain):
+            for _ in range(3):
+                opt.zero_grad()
+                torch.cat(list(net.parameters())).square().sum().backward()
+                opt.step()
+        self.assert_close(model, twin)
+        return wrapped
+
+    def test_the_servers_take_many_groups_and_large_ones(self):
+        self.assertEqual(self.check_many(70, groups=70).rule, "adamw")
+        self.assertEqual(self.check_many(2100, groups=2, name="long" * 150).rule, "adamw")
+
+    @long
+    def test_the_workers_take_more_groups(self):
+        self.assertEqual(self.check_many(1001, groups=1001).rule, "external")
 
     def test_sgd(self):
         self.check(of_class("SGD", momentum=0.9, dampening=0.1, foreach=True))

@@ -184,7 +184,7 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
         own = {"rule": g["rule"]} if "rule" in g else {}
         if g.get("clip") is not None:
             own["clip"] = clip_section(plain(g["clip"]))
-        theirs.append({"match": [names.pop(id(p)) for p in params], **own, "hyper": hyper})
+        theirs.append({"tensors": [names.pop(id(p)) for p in params], **own, "hyper": hyper})
         groups.append({**g, "params": params})
     rest = [p for p in named.values() if id(p) in names]
     if rest or not theirs:

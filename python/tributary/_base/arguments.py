@@ -106,6 +106,18 @@ def with_base_rates(optimizer: dict) -> dict:
     return out
 
 
+def with_numbered_groups(optimizer: dict, tensors: list[dict]) -> dict:
+    """Returns a job's section `optimizer` without the groups' lists of `tensors`, which get their group's number."""
+    groups = optimizer.get("groups")
+    if not isinstance(groups, list):
+        return optimizer
+    numbers = {name: i for i, group in enumerate(groups, 1) for name in group.get("tensors", ())}
+    for tensor in tensors:
+        if tensor["name"] in numbers:
+            tensor["group"] = numbers[tensor["name"]]
+    return {**optimizer, "groups": [{k: v for k, v in group.items() if k != "tensors"} for group in groups]}
+
+
 def with_clip(settings: dict, clip: object) -> dict:
     """Returns the settings with `clip`, a norm or the job's section optimizer.clip."""
     optimizer = settings.get("optimizer", {})

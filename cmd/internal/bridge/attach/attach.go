@@ -25,8 +25,8 @@ import (
 // add a request or a field.
 const Protocol = 15
 
-// maxLine limits a request's size in bytes. The largest requests hold a job file, or 1 MiB of rank state in base64.
-const maxLine = 4 << 20
+// maxLine limits a request's size in bytes. The largest requests describe a model, with the names of all its tensors.
+const maxLine = 64 << 20
 
 // Conn is the connection with one parent. Any goroutine may send lines and warnings.
 type Conn struct {

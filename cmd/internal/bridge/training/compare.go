@@ -55,7 +55,12 @@ func sameJob(there, here *job.Spec, named json.RawMessage) error {
 	equalDefaults(&stored, &begun)
 	if len(errs) > 0 { // The tensors differ. Skip the parameter groups, which would show the same differences again.
 		begun.Optimizer.Groups = stored.Optimizer.Groups
+	} else if fields["optimizer"] != nil {
+		if err := compareGroups(there, here); err != nil {
+			errs = append(errs, err)
+		}
 	}
+	stored.Optimizer.Groups, begun.Optimizer.Groups = withoutPatterns(stored.Optimizer.Groups), withoutPatterns(begun.Optimizer.Groups)
 	x, y := reflect.ValueOf(stored), reflect.ValueOf(begun)
 	for i := range x.NumField() {
 		f := x.Type().Field(i)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/job"
 	"tributary/job/jobfile"
 )
 
@@ -51,6 +52,32 @@ func TestLeftOutEqualsDefault(t *testing.T) {
 			if got, _, _ := strings.Cut(differences(t, order[0], order[1], 2, 2), " is "); got != c[2] {
 				t.Errorf("%s and %s differ in %q, want %q", order[0], order[1], got, c[2])
 			}
+		}
+	}
+}
+
+// Releases up to 0.10.0 listed the names of a group's tensors as patterns.
+func TestPatternsEqualNumbers(t *testing.T) {
+	file := func(match string, a, b int) json.RawMessage {
+		return fmt.Appendf(nil, `{"optimizer":{"groups":[{"match":[%s],"hyper":{"lr":2}}]},"data":{"name":"none"},"model":{"kind":"tensors",
+			"tensors":[{"name":"a","shape":[2],"group":%d},{"name":"b","shape":[2],"group":%d}]}}`, match, a, b)
+	}
+	stored, errStored := ParseJob(file(`"b"`, 0, 0))
+	same, errSame := ParseJob(file("", 0, 1))
+	other, errOther := ParseJob(file("", 1, 0))
+	if err := errors.Join(errStored, errSame, errOther); err != nil {
+		t.Fatal(err)
+	}
+	if e, _, err := editOf(job.NewRecord(stored, nil), same, file("", 0, 1)); err != nil || !e.isEmpty() {
+		t.Errorf("the same groups by number: %v, %v", e, err)
+	}
+	const want = "tensor a is in the default group there and in group 1 here"
+	if _, _, err := editOf(job.NewRecord(stored, nil), other, file("", 1, 0)); err == nil || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	for _, number := range []int{-1, 0, 2} {
+		if _, err := ParseJob(file("", 0, number)); err == nil {
+			t.Errorf("a group without patterns, and a tensor with the number %d, are accepted", number)
 		}
 	}
 }

@@ -47,7 +47,7 @@ type Description struct {
 
 // ParseJob parses the parent's description of a job. Its errors have no line numbers, because the user wrote no file.
 func ParseJob(described json.RawMessage) (*job.Spec, error) {
-	spec, err := jobfile.Parse(described)
+	spec, err := jobfile.ParseDescribed(described)
 	if problems := (job.Problems{}); errors.As(err, &problems) {
 		for i := range problems {
 			problems[i].Line = 0
@@ -112,6 +112,6 @@ func withField(described json.RawMessage, name string, value int) (*job.Spec, js
 	if err != nil {
 		return nil, nil, err
 	}
-	spec, err := jobfile.Parse(described)
+	spec, err := jobfile.ParseDescribed(described)
 	return spec, described, err
 }
