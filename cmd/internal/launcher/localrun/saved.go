@@ -69,7 +69,10 @@ func (j *SavedJob) restore(ctx context.Context, name string) error {
 		}
 		names = append(names, filepath.Base(dir))
 	}
-	all, err := admin.PlanRestore(ctx, j.ask, j.store, names)
+	all, err := admin.PlanRestore(ctx, j.ask, j.store, names, name)
+	if err == nil && len(all) == 0 { // The error lists the other jobs.
+		all, err = admin.PlanRestore(ctx, j.ask, j.store, names)
+	}
 	if err != nil {
 		return err
 	}
