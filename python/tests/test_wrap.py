@@ -15,6 +15,8 @@ from torch.optim import lr_scheduler
 
 import tributary
 from cluster import Cluster, long
+from tributary._wrap.external import External
+from tributary._wrap.wrapping import Wrapped
 
 torch.set_num_threads(1)
 TORCH_1 = torch.__version__.startswith("1.")
@@ -120,12 +122,12 @@ class Wrap(unittest.TestCase):
         return wrapped
 
     def test_the_servers_take_many_groups_and_large_ones(self):
-        self.assertEqual(self.check_many(70, groups=70).rule, "adamw")
-        self.assertEqual(self.check_many(2100, groups=2, name="long" * 150).rule, "adamw")
+        self.assertIsInstance(self.check_many(70, groups=70), Wrapped)
+        self.assertIsInstance(self.check_many(2100, groups=2, name="long" * 150), Wrapped)
 
     @long
     def test_the_workers_take_more_groups(self):
-        self.assertEqual(self.check_many(1001, groups=1001).rule, "external")
+        self.assertIsInstance(self.check_many(1001, groups=1001), External)
 
     def test_sgd(self):
         self.check(of_class("SGD", momentum=0.9, dampening=0.1, foreach=True))
