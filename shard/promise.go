@@ -48,7 +48,7 @@ func (s *Shard) hold(m *wire.Message) {
 		return
 	}
 	s.promise.to, s.promise.known = wire.HolderOf(&m.Header).Nonce, max(s.promise.known, m.Known)
-	if m.Seq > s.promise.n {
+	if m.Seq > s.promise.n || m.Step == protocol.Latest { // A withdrawal may have the number that a conflict has left.
 		s.promise.n, s.promise.asked = m.Seq, m.Step
 		if s.lowestOpen() <= m.Step {
 			s.promise.step = m.Step

@@ -5,6 +5,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Two processes of one server can both coordinate for a while. The second one may move a promise only after it has made
@@ -38,5 +39,19 @@ func TestPromiseToAnotherCoordinator(t *testing.T) {
 	s.decide(ledger.Decision{Kind: ledger.Stop, Timeline: 1, Step: 4})
 	if got := ask(8, s.n, 1, 9); got != 3 {
 		t.Errorf("after a stop at step 4 the promise is for step %d, want 3", got)
+	}
+}
+
+// A coordinator may reach, by its own count, the number with which a shard has answered two different questions.
+func TestWithdrawalWithTheNumberOfAConflict(t *testing.T) {
+	cfg := sgdJob(t, 1, 4)
+	cfg.CutEvery = 0
+	s := newStory(t, cfg, 1)
+	s.ask(1, 0, 1, s.n)
+	s.ask(1, protocol.Latest, 1, s.n)
+	s.ask(2, protocol.Latest, 1, s.n)
+	s.step(0)
+	if v := s.version(); v != 1 {
+		t.Errorf("at step %d after the promise was withdrawn, want 1", v)
 	}
 }
