@@ -101,7 +101,8 @@ func (x *staleWorker) tick() {
 func (x *staleWorker) sendAll(outs []client.Out) {
 	for i := range outs {
 		o := &outs[i]
-		if o.H.Kind == wire.Push && o.H.Count >= 8 && o.H.CRC != 0 && x.isGradient(&o.H) { // Skip chunks so short that both jobs may push equal ones.
+		mayBeEqual := o.H.Count < 8 || o.H.Unused != "" // Both jobs may push a short chunk, or the zeros of unused tensors.
+		if o.H.Kind == wire.Push && !mayBeEqual && o.H.CRC != 0 && x.isGradient(&o.H) {
 			x.pushed[stalePush{ledger.Member{Worker: o.H.Worker, Incarnation: o.H.Incarnation}, int(o.H.Chunk), o.H.CRC}] = true
 		}
 		if o.Shard < 0 {
