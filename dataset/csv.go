@@ -75,7 +75,6 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 	}
 	columns, _ := s.named(v) // schema has reported what is wrong
 	enc := schema.encoder(v.plain, s.Rules)
-	enc.numbers = r.numbers
 	asText := []int{v.label} // The columns whose cells are needed as text even if the file stores numbers.
 	if owner >= 0 {
 		asText = append(asText, owner)
@@ -88,27 +87,34 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 			asText = append(asText, c.At)
 		}
 	}
+	if v.header {
+		if _, err := r.next(); err == io.EOF {
+			return nil, nil, errChanged
+		} else if err != nil {
+			return nil, nil, err
+		}
+		r.header = v.headerFilter(r)
+	}
+	rest := r.readAhead()
+	defer rest.stop()
+	enc.numbers = rest.numbers
 	unlabelled, holes := 0, 0
-	for row := 0; ; row++ {
-		cells, err := r.next()
+	for {
+		cells, err := rest.next()
 		if err == io.EOF {
 			break
 		}
 		if err != nil {
 			return nil, nil, err
 		}
-		if v.header && row == 0 {
-			r.header = v.headerFilter(r)
-			continue
-		}
 		if d.N == v.rows || len(cells) != len(v.columns) {
 			return nil, nil, errChanged
 		}
-		if schema.Regression && r.spell(cells, v.label) {
+		if schema.Regression && rest.spell(cells, v.label) {
 			cells[v.label] = schema.Label.inNotation(cells[v.label])
 		}
 		for _, i := range asText {
-			r.spell(cells, i)
+			rest.spell(cells, i)
 		}
 		at, err := enc.encode(cells, d.X[d.N*d.Dim:(d.N+1)*d.Dim])
 		if err != nil {

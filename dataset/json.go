@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // writeRecords is the call that writes JSON which is always read.
@@ -64,24 +65,58 @@ type member struct {
 
 var errNoObject = errors.New("is no object")
 
-// members lists the members of a JSON object in their order.
+// members lists the members of a valid JSON value in their order, if it is an object.
 func members(object []byte) (all []member, err error) {
-	dec := json.NewDecoder(bytes.NewReader(object))
-	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
-		return nil, errNoObject
+	err = eachMember(func(key, value string) error {
+		all = append(all, member{key, json.RawMessage(value)})
+		return nil
+	}).UnmarshalJSON(object)
+	return all, err
+}
+
+// eachMember decodes an object by taking its keys, with their values as JSON. That is several times as fast as a map.
+type eachMember func(key, value string) error
+
+// UnmarshalJSON relies on the decoder, which has found b valid.
+func (take eachMember) UnmarshalJSON(b []byte) error {
+	if b[0] != '{' {
+		return errNoObject
 	}
-	for dec.More() {
-		key, err := dec.Token()
-		if err != nil {
-			return nil, err
+	text, key, start, depth := string(b), "", 1, 0
+	for i := 1; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			for i++; text[i] != '"'; i++ {
+				if text[i] == '\\' {
+					i++
+				}
+			}
+		case c == '{' || c == '[':
+			depth++
+		case depth > 0:
+			if c == '}' || c == ']' {
+				depth--
+			}
+		case c == ':':
+			key, start = strings.TrimSpace(text[start:i]), i+1
+		case (c == ',' || c == '}') && key != "":
+			if err := take(unquote(key), strings.TrimSpace(text[start:i])); err != nil {
+				return err
+			}
+			start = i + 1
 		}
-		m := member{key: key.(string)}
-		if err := dec.Decode(&m.value); err != nil {
-			return nil, err
-		}
-		all = append(all, m)
 	}
-	return all, nil
+	return nil
+}
+
+// unquote returns the text of a valid JSON string.
+func unquote(quoted string) string {
+	if text := quoted[1 : len(quoted)-1]; strings.IndexByte(text, '\\') < 0 && utf8.ValidString(text) {
+		return text
+	}
+	var text string
+	_ = json.Unmarshal([]byte(quoted), &text) // It is valid.
+	return text
 }
 
 func (m member) nested() bool     { return m.value[0] == '{' || m.value[0] == '[' }

@@ -66,8 +66,7 @@ func (n *numerals) parse(cell string, bits int) (float64, bool) {
 	if (n.comma || n.Comma) && strings.Count(cell, ",") == 1 {
 		cell = strings.Replace(cell, ",", ".", 1)
 	}
-	v, err := strconv.ParseFloat(cell, bits)
-	return v, err == nil && v-v == 0
+	return parseFloat(cell, bits)
 }
 
 // narrow writes a number that begins with a true minus sign or a wide digit in

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 )
 
@@ -46,10 +45,7 @@ func (s *Source) objects(br *bufio.Reader, g *guard) *objectReader {
 	return o
 }
 
-func (o *objectReader) decode(r io.Reader) {
-	o.rest, o.dec = r, json.NewDecoder(r)
-	o.dec.UseNumber()
-}
+func (o *objectReader) decode(r io.Reader) { o.rest, o.dec = r, json.NewDecoder(r) }
 
 // start reads the beginning of the text. If its first object has nothing but lists and objects, it is the whole data frame and not a row.
 func (o *objectReader) start() error {
@@ -126,56 +122,58 @@ func (o *objectReader) explain(err error) error {
 // nestedCell stands for a list, an object or binary data. Such a column is an error only if it is used.
 const nestedCell = "(nested or binary)"
 
-// jsonCell is a value as a data frame has it.
-func jsonCell(v any) string {
-	switch v := v.(type) {
-	case nil:
-		return ""
-	case string:
-		return strings.TrimSpace(v)
-	case json.Number:
-		return string(v)
-	case bool:
-		return strconv.FormatBool(v)
+// jsonCell returns a JSON value as a data frame has it, and whether it is a number. "" counts as null.
+func jsonCell(value string) (cell string, isNumber bool) {
+	if value == "" {
+		return "", false
 	}
-	return nestedCell
-}
-
-// keyList collects the keys of objects in the order in which they come.
-type keyList struct {
-	names []string
-	known map[string]bool
-}
-
-func (k *keyList) UnmarshalJSON(b []byte) error {
-	all, err := members(b)
-	for _, m := range all {
-		if !k.known[m.key] {
-			if len(k.names) == maxColumns {
-				return fmt.Errorf("more than %d different keys", maxColumns)
-			}
-			k.known[m.key] = true
-			k.names = append(k.names, m.key)
-		}
+	switch value[0] {
+	case 'n':
+		return "", false
+	case '"':
+		return strings.TrimSpace(unquote(value)), false
+	case '{', '[':
+		return nestedCell, false
 	}
-	return err
+	return value, value[0] != 't' && value[0] != 'f'
 }
 
-// objectKeys lists the columns of a text of JSON objects.
+// objectKeys lists the columns of a text of JSON objects, in the order in which they come.
 func objectKeys(rows *objectReader) (names []string, err error) {
-	keys := keyList{known: map[string]bool{}}
+	known := map[string]bool{}
+	note := eachMember(func(key, _ string) error {
+		if known[key] {
+			return nil
+		}
+		if len(names) == maxColumns {
+			return fmt.Errorf("more than %d different keys", maxColumns)
+		}
+		key = strings.Clone(key)
+		known[key], names = true, append(names, key)
+		return nil
+	})
 	for err == nil {
-		err = rows.next(&keys)
+		err = rows.next(&note)
 	}
 	if err == io.EOF {
 		err = nil
 	}
-	return keys.names, err
+	return names, err
 }
 
 // objectRows reads JSON objects as the rows of a data frame with these columns.
 func objectRows(rows *objectReader, keys []string) *rowReader {
 	cells := make([]string, len(keys))
+	columns := map[string]int{}
+	for i, key := range keys {
+		columns[key] = i
+	}
+	put := eachMember(func(key, value string) error {
+		if i, ok := columns[key]; ok {
+			cells[i], _ = jsonCell(value)
+		}
+		return nil
+	})
 	named := false
 	read := func() ([]string, int, error) {
 		if !named {
@@ -183,12 +181,9 @@ func objectRows(rows *objectReader, keys []string) *rowReader {
 			copy(cells, keys)
 			return cells, 0, nil
 		}
-		var object map[string]any
-		if err := rows.next(&object); err != nil {
+		clear(cells)
+		if err := rows.next(&put); err != nil {
 			return nil, 0, err
-		}
-		for i, key := range keys {
-			cells[i] = jsonCell(object[key])
 		}
 		return cells, rows.n, nil
 	}

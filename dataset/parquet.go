@@ -138,8 +138,8 @@ func numberText(x float64) string {
 // narrowed rounds a number to the float32 that its text in a CSV file gives. The two differ only if the number lies exactly between two
 // float32 values, because its shortest text lies on one side.
 func narrowed(x float64) float32 {
-	const lowBits, half, smallestNormal = 1<<29 - 1, 1 << 28, 0x1p-126
-	if math.Float64bits(x)&lowBits == half || x != 0 && math.Abs(x) < smallestNormal {
+	const smallestNormal = 0x1p-126
+	if isBetweenFloat32s(x) || x != 0 && math.Abs(x) < smallestNormal {
 		x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', -1, 64), 32) // The number is within the range of a float32.
 	}
 	return float32(x)

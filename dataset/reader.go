@@ -487,7 +487,7 @@ func (r *Reader) objects(s *Schema, g *guard) {
 	columns, stored := append([]Column{s.Label}, s.Columns...), r.startJudging(s, 0)
 	narrows := r.narrows(s)
 	r.next = func(x []float32) (Row, error) {
-		var object map[string]any
+		var object map[string]json.RawMessage
 		if err := rows.next(&object); err != nil {
 			return Row{}, err
 		}
@@ -503,14 +503,14 @@ func (r *Reader) objects(s *Schema, g *guard) {
 			if present {
 				r.keys[c.key()] = true
 			}
-			cell := jsonCell(value)
+			cell, isNumber := jsonCell(string(value))
 			if narrows {
 				cell = narrowNumber(cell)
 			}
 			if cell == nestedCell {
 				return Row{}, fmt.Errorf("row %d: %q is a list or an object: want a number or a word", rows.n, c.key())
 			}
-			if _, stored[c.At] = value.(json.Number); stored[c.At] {
+			if stored[c.At] = isNumber; isNumber {
 				cell = c.inNotation(cell)
 			}
 			cells[c.At] = cell

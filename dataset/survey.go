@@ -142,23 +142,22 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 	if r.header = v.headerFilter(r); !v.rules.IndexIsFeature {
 		v.watchIndexes()
 	}
+	rest := r.readAhead()
+	defer rest.stop()
 	for {
-		if row, err = r.next(); err == io.EOF {
+		if row, err = rest.next(); err == io.EOF {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		if r.header != nil {
-			v.repeats = r.header.repeats
-		}
 		for i, declared := range words {
 			if declared {
-				r.spell(row, i)
+				rest.spell(row, i)
 			}
 		}
-		v.part = r.part
-		v.add(row, r.numbers, r.line)
+		v.part, v.repeats = rest.part, rest.repeats
+		v.add(row, rest.numbers, rest.line)
 	}
 	if r.header != nil {
 		v.repeats = r.header.repeats

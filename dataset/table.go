@@ -55,14 +55,16 @@ func (t *rowReader) close() {
 }
 
 // spell turns cell i of the last row into text if it is stored as a number, and reports whether it was.
-func (t *rowReader) spell(row []string, i int) bool {
-	if t.numbers == nil || math.IsNaN(t.numbers[i]) {
+func (t *rowReader) spell(row []string, i int) bool { return spell(row, t.numbers, i) }
+
+func spell(row []string, numbers []float64, i int) bool {
+	if !isStored(numbers, i) {
 		return false
 	}
 	if row[i] == "" {
-		row[i] = numberText(t.numbers[i])
+		row[i] = numberText(numbers[i])
 	}
-	t.numbers[i] = math.NaN()
+	numbers[i] = math.NaN()
 	return true
 }
 

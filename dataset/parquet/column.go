@@ -22,7 +22,7 @@ import (
 type column struct {
 	index int // The column's place among the leaves of the schema.
 	// number converts a value, and reports whether a float64 holds it exactly. It is nil for a column of text.
-	number func(parquet.Value) (float64, bool)
+	number func(*parquet.Value) (float64, bool)
 	// text appends a value as a CSV file has it. It is nil if number is always exact.
 	text    func([]byte, parquet.Value) []byte
 	strings bool // The file stores the values as text.
@@ -30,12 +30,13 @@ type column struct {
 	pages  parquet.Pages
 	page   parquet.Page
 	values parquet.ValueReader
-	// A page of text may have indexes into a dictionary. Its entries are then converted once, and not for each row.
+	// A page may have indexes into a dictionary. Its entries are then converted once, and not for each row.
 	dictionary parquet.Dictionary
 	entries    []string
-	indexes    []int32 // Those of the page that have not been read.
-	levels     []byte  // For each row that has not been read, 0 if it is null. It is empty if the column has no nulls.
-	left       int     // The rows of the page that have not been read.
+	amounts    []float64 // the entries of a column of numbers
+	indexes    []int32   // Those of the page that have not been read.
+	levels     []byte    // For each row that has not been read, 0 if it is null. It is empty if the column has no nulls.
+	left       int       // The rows of the page that have not been read.
 
 	numbers []float64
 	cells   []string
@@ -65,7 +66,7 @@ func newColumn(c *parquet.Column, f *parquet.File, pandas bool) *column {
 	case *format.UUIDType:
 		out.text = func(b []byte, v parquet.Value) []byte { return hex.AppendEncode(append(b, "uuid-"...), v.ByteArray()) }
 	case *format.Float16Type:
-		out.number = func(v parquet.Value) (float64, bool) { return half(binary.LittleEndian.Uint16(v.ByteArray())), true }
+		out.number = func(v *parquet.Value) (float64, bool) { return half(binary.LittleEndian.Uint16(v.ByteArray())), true }
 	case *format.IntType:
 		out.integers(kind, t.IsSigned)
 	case *format.StringType, *format.EnumType, nil:
@@ -104,9 +105,9 @@ func (c *column) plain(kind parquet.Kind, pandas bool) {
 	case parquet.Int32, parquet.Int64:
 		c.integers(kind, true)
 	case parquet.Float:
-		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Float()), true }
+		c.number = func(v *parquet.Value) (float64, bool) { return float64(v.Float()), true }
 	case parquet.Double:
-		c.number = func(v parquet.Value) (float64, bool) { return v.Double(), true }
+		c.number = func(v *parquet.Value) (float64, bool) { return v.Double(), true }
 	case parquet.Int96: // Spark writes timestamps as nanoseconds of a Julian day.
 		c.text = func(b []byte, v parquet.Value) []byte {
 			const julianDayOf1970 = 2440588
@@ -123,16 +124,16 @@ func (c *column) integers(kind parquet.Kind, signed bool) {
 	const exact = 1 << 53
 	switch {
 	case kind == parquet.Int32 && signed:
-		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Int32()), true }
+		c.number = func(v *parquet.Value) (float64, bool) { return float64(v.Int32()), true }
 	case kind == parquet.Int32:
-		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Uint32()), true }
+		c.number = func(v *parquet.Value) (float64, bool) { return float64(v.Uint32()), true }
 	case signed:
-		c.number = func(v parquet.Value) (float64, bool) {
+		c.number = func(v *parquet.Value) (float64, bool) {
 			return float64(v.Int64()), -exact <= v.Int64() && v.Int64() <= exact
 		}
 		c.text = func(b []byte, v parquet.Value) []byte { return strconv.AppendInt(b, v.Int64(), 10) }
 	default:
-		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Uint64()), v.Uint64() <= exact }
+		c.number = func(v *parquet.Value) (float64, bool) { return float64(v.Uint64()), v.Uint64() <= exact }
 		c.text = func(b []byte, v parquet.Value) []byte { return strconv.AppendUint(b, v.Uint64(), 10) }
 	}
 }
@@ -217,7 +218,9 @@ func (c *column) read(scratch []parquet.Value) (dataset.Cells, error) {
 		} else if c.number == nil { // The bytes of a value are valid only as long as its page.
 			c.cells = c.appendText(c.cells, values)
 		} else {
-			exact = c.appendNumbers(values) && exact
+			var ok bool
+			c.numbers, ok = c.appendNumbers(c.numbers, values)
+			exact = exact && ok
 		}
 	}
 	switch {
@@ -231,16 +234,16 @@ func (c *column) read(scratch []parquet.Value) (dataset.Cells, error) {
 	return dataset.Cells{Text: c.cells}, nil
 }
 
-func (c *column) appendNumbers(values []parquet.Value) (exact bool) {
+func (c *column) appendNumbers(numbers []float64, values []parquet.Value) (_ []float64, exact bool) {
 	exact = true
-	for _, v := range values {
+	for i := range values {
 		x, ok := math.NaN(), true
-		if !v.IsNull() {
+		if v := &values[i]; !v.IsNull() {
 			x, ok = c.number(v)
 		}
-		c.numbers, exact = append(c.numbers, x), exact && ok
+		numbers, exact = append(numbers, x), exact && ok
 	}
-	return exact
+	return numbers, exact
 }
 
 // appendText converts values with one allocation for all of them.
@@ -262,14 +265,24 @@ func (c *column) appendText(cells []string, values []parquet.Value) []string {
 
 // appendEntries appends the next rows of a page that has indexes into the dictionary.
 func (c *column) appendEntries(rows int) {
-	for i := range rows {
-		cell := ""
-		if len(c.levels) == 0 || c.levels[i] > 0 {
-			cell, c.indexes = c.entries[c.indexes[0]], c.indexes[1:]
-		}
-		c.cells = append(c.cells, cell)
+	if c.number == nil {
+		c.cells = lookUp(c, c.cells, rows, c.entries, "")
+	} else {
+		c.numbers = lookUp(c, c.numbers, rows, c.amounts, math.NaN())
 	}
-	c.levels = c.levels[min(rows, len(c.levels)):]
+}
+
+func lookUp[T any](c *column, cells []T, rows int, entries []T, null T) []T {
+	indexes := c.indexes
+	for i := range rows {
+		cell := null
+		if len(c.levels) == 0 || c.levels[i] > 0 {
+			cell, indexes = entries[indexes[0]], indexes[1:]
+		}
+		cells = append(cells, cell)
+	}
+	c.indexes, c.levels = indexes, c.levels[min(rows, len(c.levels)):]
+	return cells
 }
 
 var errFewValues = errors.New("it has fewer values than the file has rows")
@@ -300,7 +313,7 @@ func (c *column) nextPage() (err error) {
 		}
 		c.left = int(c.page.NumValues())
 		dictionary := c.page.Dictionary()
-		if dictionary == nil || c.number != nil {
+		if dictionary == nil || c.number != nil && c.text != nil { // Numbers that may become text need their values.
 			c.values = c.page.Values()
 			continue
 		}
@@ -309,7 +322,11 @@ func (c *column) nextPage() (err error) {
 			for i := range values {
 				values[i] = dictionary.Index(int32(i))
 			}
-			c.dictionary, c.entries = dictionary, c.appendText(c.entries[:0], values)
+			if c.dictionary = dictionary; c.number == nil {
+				c.entries = c.appendText(c.entries[:0], values)
+			} else {
+				c.amounts, _ = c.appendNumbers(c.amounts[:0], values)
+			}
 		}
 		data := c.page.Data()
 		c.indexes, c.levels = data.Int32(), c.page.DefinitionLevels()
