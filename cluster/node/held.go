@@ -48,12 +48,15 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 	if err := json.Unmarshal(req, &q); err != nil {
 		return nil, q, fmt.Errorf("request for a checkpoint file: %w", err)
 	}
-	run, all := n.readable(q.Job), &n.readers
+	all := &n.readers
+	if h = all.renew(q.Reader); h != nil { // Finding the job may mean decoding and compiling its record.
+		return h, q, nil
+	}
+	run := n.readable(q.Job)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	switch h = all.of[q.Reader]; {
-	case h != nil:
-		h.expiry.Reset(ctl.HoldTime)
+	case h != nil: // Another of the reader's first requests has just opened them.
 		return h, q, nil
 	case run == nil || run.rec.Submission != q.Submission:
 		return nil, q, fmt.Errorf("the server does not run job %.64q", q.Job)
@@ -87,6 +90,17 @@ func (n *Node) readable(name string) *jobRun {
 	}
 	run, _ := newJobRun(n, l.job) // The reader has compiled the same record.
 	return run
+}
+
+// renew returns the files of the named reader, and keeps them open for longer. It returns nil if the reader has none.
+func (r *readers) renew(name string) *hold {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	h := r.of[name]
+	if h != nil {
+		h.expiry.Reset(ctl.HoldTime)
+	}
+	return h
 }
 
 // release closes the files of the readers whose names match.
