@@ -26,9 +26,9 @@ def count_correct(batch: list[torch.Tensor]) -> int:
 
 
 loader = torch.utils.data.DataLoader(dataset, batch_size=32, shuffle=True)
-state = {"best": 0.0}
+best = 0.0
 steps = args.epochs * tributary.epoch_steps(loader)
-opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=0.01), steps=steps, store=state)
+opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=0.01), steps=steps)
 for epoch, batches in opt.epochs(loader):
     for x, y in batches:
         loss = torch.nn.functional.cross_entropy(model(x), y)
@@ -38,6 +38,6 @@ for epoch, batches in opt.epochs(loader):
     accuracy = sum(opt.map(count_correct, validation)) / len(held_out)
     if opt.leads:
         print(f"epoch {epoch}: accuracy {accuracy:.3f}")
-        if accuracy > state["best"]:
-            state["best"] = accuracy
+        if accuracy > best:
+            best = accuracy
             torch.save(model.state_dict(), "model.pt")

@@ -40,7 +40,7 @@ import os, sys, torch, tributary
 
 fault, model = sys.argv[1], torch.nn.Linear(2, 1)
 other = fault == "refused" and os.path.exists("checkpoint")
-opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=36, ranks=3 if other else 2)
+opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=36, ranks=3 if other else 2, allow=["shifting-index"])
 for epoch, batches in opt.epochs(torch.ones(24, 2), 1, seed=0):
     for i, x in enumerate(batches):
         away = os.path.exists("runs/fit/cluster/drill/takeover")
@@ -117,7 +117,7 @@ class Scripts(Jobs):
         def group(job, index, first):
             torch.distributed.init_process_group("gloo", f"file://{self.folder}/{job}-{first}", rank=index, world_size=2)
             model, state = torch.nn.parallel.DistributedDataParallel(network()), State(epochs=0, steps=0)
-            opt = self.wrap(model, job, steps=6, store=state if "sound" in job else None)
+            opt = self.wrap(model, job, steps=6, keep=None if "sound" in job else [])
             for _, batches in opt.epochs(numbered(24), 4, seed=0):
                 for x, _ in batches:
                     self.turn(opt, model, x + state.epochs + state.steps)

@@ -12,6 +12,7 @@ import io
 import time
 import unittest
 import weakref
+from unittest import mock
 
 import torch
 
@@ -102,6 +103,17 @@ def fetching(opt, train):
     return step
 
 
+def choosing(opt, train):
+    step, best = 0, 0.0
+    while not opt.ended:
+        if opt.leads and step % 3 == 0 and SCORES[step // 3] > best:
+            best, best_step = SCORES[step // 3], step
+        rank, at = opt.unit
+        train(DATA.tensors[0].view(12, 2, 4)[at, rank].view(-1, 4) * (1 + step / 10))
+        step += 1
+    return step, best, best_step
+
+
 def latching(opt, train):
     applied, stage, level, caught_up, decayed, gain, effects = -1, 0, 0, 0, False, 1.0, {}
     step = 0
@@ -131,6 +143,8 @@ class Plain:
     """The interface of a job's optimizer for plain torch. A batch has the examples of both ranks."""
 
     leads, version = True, 0
+    ended = property(lambda self: self.version == 12)
+    unit = property(lambda self: (slice(2), self.version))
 
     def __init__(self, model, batches):
         self.inner, self._batches = torch.optim.SGD(model.parameters(), lr=0.05, momentum=0.5), batches
@@ -178,11 +192,12 @@ class Kept(Scripts):
         return script(opt, lambda x: self.turn(opt, model, x)), flat(model)
 
     def test_restarts_and_ranks_change_nothing(self):
-        for script in counting, passing, fetching, latching:
+        for script in counting, passing, fetching, choosing, latching:
             with self.subTest(script.__name__), warnings() as lines:
                 wanted, calm = self.plain(script), self.launch(script, f"calm-{script.__name__}")
                 *_, restarted = (self.launch(script, script.__name__, step) for step in (1, 3, 5, 6, 7, 10, None))
-                self.assertEqual((calm[0], restarted[0], lines), (wanted[0], wanted[0], []))
+                self.assertEqual((calm[0], restarted[0]), (wanted[0], wanted[0]))
+                self.assertEqual([line for line in lines if "this loop ends" not in line], [])
                 torch.testing.assert_close(calm[1], wanted[1])
                 self.assertTrue(torch.equal(calm[1], restarted[1]))
 
@@ -256,9 +271,22 @@ class Kept(Scripts):
             self.launch(script, crash_at=crash_at, steps=4, ranks=1)
         self.assertEqual(led, [0, 1, 2, None, 2, 3])
 
+    def test_new_launch_repeats_the_end_of_an_epoch(self):
+        def script(opt, train):
+            for epoch, batches in opt.epochs(DATA, 4, seed=0):
+                for x, _ in batches:
+                    train(x)
+                if opt.leads:
+                    validate(epoch)
+
+        with warnings():
+            for validate in mock.Mock(side_effect=[None, Crash]), mock.Mock():
+                self.launch(script)
+        self.assertEqual([call.args[0] for call in validate.mock_calls], [1, 2, 3])
+
     def test_mistakes_in_keep(self):
         def own_loop(opt, train):
-            train(DATA[:4][0] + opt.unit[0])
+            train(DATA[:4][0])
 
         for script, keep, text in (counting, ["stpe"], "'stpe', which is no single"), (counting, [0], "want the names"), (own_loop, "n", "needs a loop"):
             with self.subTest(text), self.assertRaisesRegex(tributary.Invalid, text):
@@ -316,10 +344,11 @@ def set_rate(opt, position):
 
 
 class Refusals(Scripts):
-    def refusal(self, body, job, header="enumerate(batches)", before="", **options):
+    def refusal(self, body, job, header="enumerate(batches)", before="", after="", **options):
         """Returns the message for a loop with some lines, or "" if it trains."""
         text = f"{before}\nfor epoch, batches in opt.epochs(DATA, 1, seed=0, accumulate=4):\n    for i, (x, _) in {header}:\n"
         text += "".join(f"        {line}\n" for line in ("loss_of(model, x).backward()", *body.split("\n")))
+        text += after
         path = f"{self.cluster.dir.name}/{self._testMethodName}-{job}.py"
         with open(path, "w") as file:
             file.write(text)
@@ -365,12 +394,13 @@ class Refusals(Scripts):
     def test_what_would_be_lost_with_a_number(self):
         for job, (body, text) in enumerate([
             ("if i / 2 > best:\n    best = i / 2\n    weights = copy.deepcopy(model.state_dict())", "would lack the weights"),
+            ("if i / 2 > best:\n    best = i / 2\n    path = f'{i}.pt'\n    str(path)", "would lack the path"),
             ("if step == 0: scale = [2]\nstep += 1\nx *= scale[0]", "keeps step, so a restarted process would lack the scale"),
             ("if step == 0: first = x.shape; str(first)\nstep += 1", ""),
             ("if i / 2 > best:\n    best = i / 2\n    state = model.state_dict()\n    str(state)", ""),
         ]):
             with self.subTest(body):
-                message = self.refusal(f"{body}\n{self.STEP}", job, before="best, step = 0.0, 0")
+                message = self.refusal(f"{body}\n{self.STEP}", job, before="best, step, path = 0.0, 0, None", after="str(path)")
                 self.assertTrue(text in message if text else not message, message)
 
 

@@ -1,10 +1,12 @@
 """Finds the code that the script may run after its present call of this package."""
 
+import ast
 import inspect
 import types
 from typing import Any, Iterator
 
 from .._base.inspection import attributes_of, words_in
+from .._base.syntax import loops_around, tree_of
 from .._evaluation.reach import CALLABLES, Reach, value_of
 
 SEARCHED = 5000  # functions, classes and other objects, the nearest first
@@ -22,6 +24,15 @@ def user_frames(reach: Reach) -> Iterator[types.FrameType]:
         if _is_users(frame.f_globals, reach):
             yield frame
         frame = frame.f_back
+
+
+def is_in_users_loop(frame: types.FrameType, as_test: bool) -> bool:
+    """Reports whether the user's code is within a loop, or with `as_test` in the test of a `while`."""
+    tree = tree_of(frame.f_code) if _is_users(frame.f_globals, Reach()) else None
+    loops = [] if tree is None else loops_around(tree, frame.f_lineno)
+    if as_test:
+        return any(isinstance(x, ast.While) and frame.f_lineno <= (x.test.end_lineno or 0) for x in loops)
+    return tree is not None and (bool(loops) or (frame.f_back is not None and is_in_users_loop(frame.f_back, False)))
 
 
 def words_of_caller() -> set[str]:

@@ -15,6 +15,7 @@ from .._base.syntax import FUNCTIONS, Function, assignments, calls_in, key_of, k
 _CLOCK = re.compile(r"(time|monotonic|perf_counter|process_time|default_timer|timer|now)(_ns)?")
 _BY_SIZE = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
 _COPIES = {"state_dict", "deepcopy"}
+_FILE = re.compile("path|file|dir|ckpt|checkpoint", re.IGNORECASE)
 
 
 class Role(enum.Enum):
@@ -61,10 +62,12 @@ class Carried:
 
     Attributes:
         words: The names that this code uses.
+        read_later: The names that the code after the loop reads.
     """
 
     def __init__(self) -> None:
         self.words: set[str] = set()
+        self.read_later: set[str] = set()
         self._writes: dict[str, list[Write]] = collections.defaultdict(list)
         self._nodes: list[ast.AST] = []
         self._by_size: set[str] = set()
@@ -162,12 +165,17 @@ class Carried:
         """Yields what a process would lack if it got only the numbers `kept`."""
         writes = [w for of in self._writes.values() for w in of if w.key not in kept]
         for key in sorted(kept):
-            blocks = [w.block for w in self._writes[key] if w.tests and key in self._by_size and not w.adds]
-            for w in writes:
-                if any(w.block is block for block in blocks) and calls_in([w.value]) & _COPIES and self._is_read(w):
+            for w in self.beside_score(key):
+                is_file = _FILE.search(w.key) and w.key in self.read_later
+                if w.key not in kept and (is_file or (calls_in([w.value]) & _COPIES and self._is_read(w))):
                     yield Loss(key, w)
             if all(w.adds and isinstance(getattr(w.value, "right"), ast.Constant) for w in self._writes[key]):
                 yield from (Loss(key, w) for w in writes if self._sets_up(key, w))
+
+    def beside_score(self, key: str) -> list[Write]:
+        """Returns the assignments that the loop makes when a score has improved."""
+        blocks = [w.block for w in self._writes.get(key, ()) if w.tests and key in self._by_size and not w.adds]
+        return [w for of in self._writes.values() for w in of if any(w.block is block for block in blocks)]
 
     def _sets_up(self, counter: str, w: Write) -> bool:
         """Reports whether an assignment runs only while a counter is at its start."""
@@ -180,10 +188,10 @@ class Carried:
         return not is_renewed and not _is_time(w.value, set()) and (w.key[0] == "." or self._is_read(w))
 
     def _is_read(self, w: Write) -> bool:
-        """Reports whether an assignment's block is not the only user of the value. Code after the loop may be one."""
+        """Reports whether an assignment's block is not the only user of the value."""
         inside = set(own_nodes(*w.block))
         reads = [x for x in self._nodes if key_of(x) == w.key and isinstance(getattr(x, "ctx"), ast.Load)]
-        return not reads or any(x not in inside for x in reads)
+        return not reads or w.key in self.read_later or any(x not in inside for x in reads)
 
 
 def _writes_in(

@@ -11,7 +11,19 @@ import torch
 
 from .._base.frames import locals_of
 from .._base.inspection import attributes_of, words_in
-from .._base.syntax import FUNCTIONS, assignments, calls_in, key_of, keys_in, loop_at, loops_around, own_nodes, tree_of
+from .._base.syntax import (
+    FUNCTIONS,
+    UNKNOWN,
+    Loop,
+    assignments,
+    calls_in,
+    key_of,
+    keys_in,
+    loop_at,
+    loops_around,
+    own_nodes,
+    tree_of,
+)
 from .._evaluation.reach import CALLABLES, Reach, Variable, value_of
 from .calling_code import user_frames
 from .carried import Carried, Role
@@ -41,7 +53,10 @@ class LoopSearch:
         carried: The code of the loop.
         numbers: The numbers that exist now.
         passed: The counters and scores of functions that the loop will call with an epoch's batches.
+        unset: The variables of the loop that have no value yet, by name.
         optimizers: The optimizers that the loop uses.
+        has_plateau: Whether it uses a `ReduceLROnPlateau`.
+        loop: The loop, if it has been found.
         has_source: Whether the source of the calling code could be read.
     """
 
@@ -49,6 +64,8 @@ class LoopSearch:
         """`taken` has the ids of objects to leave out. `wanted` has labels to look for, even if no code has them."""
         self.carried = Carried()
         self.passed: list[Found] = []
+        self.has_plateau = False
+        self.loop: Optional[Loop] = None
         self._frames = frames
         self._taken = taken
         self._reach = Reach()
@@ -71,21 +88,17 @@ class LoopSearch:
             tree = tree_of(frame.f_code)
             if tree is None or frame.f_code.co_flags & inspect.CO_GENERATOR:
                 continue
-            loop = loop_at(tree, frame.f_lineno)
-            around = loops_around(tree, frame.f_lineno)
-            if loop is not None and not calls_in([loop.iter]) & _PARTIAL:
-                loops: list[Any] = [loop]
-            else:  # The script calls next(), and may fetch a batch before its loop.
-                later = (x for x in own_nodes(tree) if isinstance(x, ast.While) and x.lineno > frame.f_lineno)
-                loops = around[:1] or list(later)[:1]
-            for x in loops:
-                self.carried.add_loop(x, frame.f_code.co_filename)
-            if loops:
+            self.loop = _training_loop(tree, frame.f_lineno)
+            if self.loop is not None:
+                self.carried.add_loop(self.loop, frame.f_code.co_filename)
+                later = (x for x in own_nodes(tree) if getattr(x, "lineno", 0) > (self.loop.end_lineno or 0))
+                self.carried.read_later = {key_of(x) for x in later if type(getattr(x, "ctx", None)) is ast.Load}
                 return stack[i : i + 1]
         return []
 
     def _search(self) -> None:
         self.numbers: dict[str, Found] = {}
+        self.unset: dict[str, Found] = {}
         self.optimizers: list[object] = []
         self._queue: list[tuple[str, Any]] = []
         self._seen: set[Any] = set(self._taken)
@@ -97,6 +110,10 @@ class LoopSearch:
             for name in sorted(self.carried.words.intersection(frame.f_globals) - own):
                 self._seen.add((id(frame.f_globals), name))
                 self._note(name, name, Entry(frame.f_globals, name))
+            for name in filter(str.isidentifier, self.carried.read_later):
+                place = Local(self._frames, code, name) if name in own else Entry(frame.f_globals, name)
+                if place.read() is UNKNOWN:
+                    self.unset[name] = Found(name, name, place)
         for label, x in self._queue:
             if id(x) not in self._seen and len(self._seen) < MOST_OBJECTS:
                 self._seen.add(id(x))
@@ -118,6 +135,8 @@ class LoopSearch:
             self._queue += [(label, inner) for inner in self._code_in(x)]
         elif issubclass(kind, torch.optim.Optimizer) or "param_groups" in attributes_of(x):
             self.optimizers.append(x)
+        elif issubclass(kind, torch.optim.lr_scheduler.ReduceLROnPlateau):
+            self.has_plateau = True
         elif kind in (list, tuple) and len(x) <= MOST_ITEMS:
             self._queue += [(f"{label}.{i}", item) for i, item in enumerate(x)]
         elif kind in _DICTIONARIES and len(x) <= MOST_ITEMS and "params" not in x:
@@ -171,6 +190,16 @@ class LoopSearch:
             elif is_number(defaults[name]) and (is_named or "self" in owners):
                 self._note(f"{label}.{name}", f".{name}", Attribute(x, name))
         self._queue.append((label, type(x)))
+
+
+def _training_loop(tree: ast.AST, line: int) -> Optional[Loop]:
+    """Returns the loop for which a line asks for a batch. With next(), it may do so before that loop."""
+    loop = loop_at(tree, line)
+    if loop is not None and not calls_in([loop.iter]) & _PARTIAL:
+        return loop
+    around = loops_around(tree, line)
+    later = (x for x in own_nodes(tree) if isinstance(x, ast.While) and x.lineno > line)
+    return next(iter([*(x for x in around if isinstance(x, ast.While)), *around, *later]), None)
 
 
 def _is_kept_otherwise(kind: type) -> bool:

@@ -12,7 +12,7 @@ import logging
 import re
 import threading
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Callable, Optional
 
 from .._base.once import WarnOnce
 from ..errors import Done, TributaryError
@@ -40,6 +40,7 @@ class Siblings(threading.local):
         self._shared: weakref.WeakSet = weakref.WeakSet()
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
         self._once = WarnOnce()
+        self._rehearsing: Callable[[], Optional[Loop]] = lambda: None
         self._recalled: weakref.WeakSet = weakref.WeakSet()  # the optimizers whose notes have been read
 
     def _open(self) -> list[Loop]:
@@ -55,6 +56,7 @@ class Siblings(threading.local):
         self._all = [weakref.ref(other) for other in (*earlier, loop)]
         self._last = ""
         self._pair = ()
+        self._rehearsing = lambda: None
         if not earlier:
             self._slips = int(loop.due.step > 0)
             self._once = WarnOnce()
@@ -65,6 +67,18 @@ class Siblings(threading.local):
     def tensor_ids(self) -> set[int]:
         """Returns the ids of the tensors that the running jobs train."""
         return {id(t) for loop in self._open() if not loop.due.ended for t in loop.tensors.all}
+
+    def beginning(self, loop: Loop) -> None:
+        """Takes note of a unit of the job that paces its loop. In a rehearsal, the loop's other jobs must not step either."""
+        if loop.due.rehearses:
+            self._rehearsing = weakref.ref(loop)
+        elif self._rehearsing() is loop:
+            self._rehearsing = lambda: None
+
+    def rehearse_for(self, loop: Loop) -> bool:
+        """Reports whether the present iteration is the rehearsal of another job."""
+        other = self._rehearsing()
+        return other is not None and other is not loop and other.member.trains and not loop.loads
 
     def later(self, loop: Loop) -> list[Loop]:
         """Returns the optimizers of running jobs that joined after this one."""

@@ -1,5 +1,6 @@
 """Saves and loads the counters and best scores of a script's loop, and the learning rates that it sets by hand."""
 
+import ast
 import json
 import sys
 import threading
@@ -9,7 +10,7 @@ from typing import Any, Optional
 import torch
 
 from .._base.script_files import shown
-from .._base.syntax import word_of
+from .._base.syntax import UNKNOWN, calls_in, own_nodes, word_of
 from .._base.threads import current_frames
 from ..errors import Invalid
 from .carried import Role
@@ -56,7 +57,7 @@ class Number:
         if text is None and self._may_be_latch and type(old) is int:
             return
         text = text or self._first
-        if text is None or not is_number(old) or text == to_text(old, ""):
+        if text is None or (old is not UNKNOWN and (not is_number(old) or text == to_text(old, ""))):
             return
         new = from_text(text, device)
         if old is self._tensor and isinstance(old, torch.Tensor) and getattr(new, "dtype", None) == old.dtype:
@@ -79,7 +80,12 @@ class Stack:
 
 
 class Variables:
-    """The numbers that the job keeps for a loop. It is false while there are none."""
+    """The numbers that the job keeps for a loop. It is false while the loop needs no replay.
+
+    Attributes:
+        is_counted: Whether the loop has a fixed number of iterations, or is not known.
+        may_leave: Whether the loop may end on purpose before the job does.
+    """
 
     def __init__(self, member: Member, rates: Rates, description: JobDescription) -> None:
         self._member = member
@@ -91,26 +97,40 @@ class Variables:
         self._first_rates: Optional[list[float]] = None  # if the rates are kept
         self._rates_travel = False
         self._sets_rates = False
+        self._has_plateau = False  # whose last metric only a replay recovers
+        self.is_counted = False
+        self.may_leave = True
         self._has_source = True
         self._has_searched = False
 
     def __bool__(self) -> bool:
-        return bool(self._numbers) or self._sets_rates
+        return bool(self._numbers) or self._sets_rates or self._has_plateau
 
-    def find(self) -> None:
-        """Looks at the loop that is beginning. An epoch's own sums do not exist yet."""
+    def find(self, has_loader: bool) -> None:
+        """Looks at the loop that is beginning. An epoch's own sums do not exist yet.
+
+        A loop that takes no batches from a loader of the job must be able to spare an iteration for a rehearsal.
+        """
         self._has_searched = True
+        self.is_counted = not self._keep
         if self._keep == ():
             return
         search = LoopSearch(Stack(), self._taken, self._keep or ())
         if self._keep is not None:
             self._take_named(search, self._keep)
-        elif not any(map(self._is_other_job, search.optimizers)):  # That job would make a step in a replay.
-            self._take_found(search)
+        elif not any(map(self._is_kept_by, search.optimizers)):
+            loop = search.loop
+            self.is_counted = loop is None or (isinstance(loop, ast.For) and "range" in calls_in([loop.iter]))
+            self.may_leave = loop is None or _may_leave(loop)
+            if has_loader or not self.is_counted:
+                self._take_found(search)
 
-    def _is_other_job(self, optimizer: object) -> bool:
-        member = getattr(vars(optimizer).get("_loop"), "member", self._member)
-        return member is not self._member and member.trains
+    def _is_kept_by(self, optimizer: object) -> bool:
+        """Reports whether an optimizer is that of another job which keeps the numbers of this loop."""
+        loop = vars(optimizer).get("_loop")
+        if loop is None or loop.member is self._member or not loop.member.trains:
+            return False
+        return bool(loop.replay.variables)
 
     def _take_named(self, search: LoopSearch, labels: tuple[str, ...]) -> None:
         found = {**{x.label: x for x in search.passed}, **search.numbers}
@@ -131,9 +151,13 @@ class Variables:
         kept = [x for x in kept if x.place.read() is not None or carried.gets_numbers(x.key)]
         for x in kept:
             self._add(x, roles[x.key])
+        beside = {w.key for x in kept for w in carried.beside_score(x.key)}
+        for name in sorted(beside & search.unset.keys()):  # as a `best_epoch` that is printed after the loop
+            self._add(search.unset[name], Role.VALUE)
         for x in search.passed:
             self._add(x, Role.VALUE, travels=True)
         self._has_source = search.has_source
+        self._has_plateau = search.has_plateau
         self._sets_rates = "[lr]" in roles and carried.depends_on_past("[lr]")
         if "[lr]" not in carried.repeated():
             self._note_first_rates()
@@ -142,8 +166,8 @@ class Variables:
             self._member.refuse(
                 "lost-with-number",
                 f"job {self._member.job!r} keeps {word_of(number)}, so a restarted process would lack the "
-                f"{word_of(write.key)} of {shown(write.file)}:{write.target.lineno}: save the best weights to a file, "
-                "set things up before the loop or when they are None, or name the numbers to keep with keep=",
+                f"{word_of(write.key)} of {shown(write.file)}:{write.target.lineno}: save the best weights to a file "
+                "with a fixed name, set things up before the loop or when they are None, or name the numbers with keep=",
             )
 
     def _add(self, found: Found, role: Role, travels: bool = False) -> None:
@@ -158,7 +182,7 @@ class Variables:
     def check_found(self) -> None:
         """Refuses `keep=` in a loop that has no point at which to restore the numbers."""
         if self._keep and not self._has_searched:
-            raise Invalid("keep= needs a loop over opt.epochs or opt.loader: use one, or pass a dictionary as store=")
+            raise Invalid("keep= needs a loop over opt.epochs or opt.loader, or `while not opt.ended`: use one of them")
 
     def describe(self) -> str:
         """Returns the words for the job's first line, or "" if there is nothing to say."""
@@ -187,3 +211,8 @@ class Variables:
             rates = json.loads(saved[RATES]) if RATES in saved else self._first_rates
             if rates != self._rates.of_loop():
                 self._rates.put(rates)
+
+
+def _may_leave(loop: ast.stmt) -> bool:
+    leaves = any(isinstance(x, (ast.Break, ast.Return, ast.Raise)) for x in own_nodes(loop))
+    return leaves or bool(calls_in([loop]) & {"exit", "_exit", "close"})

@@ -112,9 +112,11 @@ class _Index:
         function = value_in(node.func, self._names)
         if key_of(node.func) in (".step", ".step_update"):
             owner, *arguments = (value_in(x, self._names) for x in (getattr(node.func, "value"), *node.args))
-            if any(x is self._optimizer for x in (owner, *arguments)):
+            is_scheduler = "sched" in str(type(owner).__mro__).lower()
+            wrapped = None if is_scheduler else attributes_of(owner).get("optimizer")  # as by Accelerate
+            if any(x is self._optimizer for x in (owner, wrapped, *arguments)):
                 yield STEP
-            elif "optimizer" in attributes_of(owner) and "sched" in str(type(owner).__mro__).lower():
+            elif is_scheduler and {"optimizer", "optimizers"} & attributes_of(owner).keys():
                 yield RATE
         elif type(function) is types.FunctionType and _only_sets_rates(function):
             yield RATE
