@@ -76,6 +76,10 @@ func TestScriptEnvironment(t *testing.T) {
 	if share := slices.Index(env, "OMP_NUM_THREADS=1"); share < 0 || share > slices.Index(env, "OMP_NUM_THREADS=7") {
 		t.Errorf("threads: %s", env)
 	}
+	env = l.environment([]string{"PMI_SIZE=8", "OMPI_COMM_WORLD_SIZE=8", "WORLD_SIZE=8", "LOCAL_RANK=8", "RANK_OF_LORA=9"}, 2)
+	if text := strings.Join(env, " "); strings.Contains(text, "=8") || !strings.Contains(text, "RANK_OF_LORA=9") {
+		t.Errorf("variables of a process group: %s", text)
+	}
 }
 
 func TestCopyLines(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -50,9 +51,12 @@ func (c *Cmd) command() ([]string, error) {
 // maxVariable limits the bytes in TRIBUTARY_RUN_SCRIPT: Linux starts no program with a 128 KiB environment variable.
 const maxVariable = 100_000
 
+// formsGroup matches the variables of torchrun and of MPI, which SLURM's plug-ins and Kubernetes operators also set. With
+// them, transformers, Accelerate and Lightning would start a process group of their own.
+var formsGroup = regexp.MustCompile(`^((LOCAL_)?(RANK|WORLD_SIZE)=|PMIX?_|(OMPI|MV2)_COMM_WORLD_|MPI_LOCAL)`)
+
 // environment returns the environment variables that all scripts share. Secrets are passed here, because any user can
-// read a process's arguments. RANK, LOCAL_RANK and WORLD_SIZE are not added, because they would make transformers and
-// Accelerate start a torch.distributed process group.
+// read a process's arguments.
 func (l *launcher) environment(inherited []string, cores int) []string {
 	c, access := l.cmd, l.cluster.access
 	mode := "own"
@@ -64,7 +68,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	if self, err := os.Executable(); err == nil && rundir.Exists(filepath.Join(filepath.Dir(self), "worker")) {
 		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
 	}
-	env = append(env, inherited...)
+	env = slices.DeleteFunc(append(env, inherited...), formsGroup.MatchString)
 	script, _ := json.Marshal(map[string]any{ // Strings always encode.
 		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
 		"part": c.Machines != "" || c.Ranks > c.localRanks(), "machine": c.machineName(),
