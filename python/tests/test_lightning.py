@@ -384,10 +384,44 @@ class Lightning(Launch):
                 with mock.patch("tributary._base.launchers.is_first", return_value=is_first):
                     trainer.predict(module, module.val_dataloader())
                 trainer.fit(module)
-            return re.findall(r"Writer gets all predictions|not shuffled", "".join(lines))
+            return re.findall(r"Writer gets all predictions", "".join(lines))
 
-        self.assertEqual(named("ordered", False), ["Writer gets all predictions", "not shuffled"])
-        self.assertEqual(named("advised", True, use_distributed_sampler=False), [])
+        self.assertEqual(named("ordered", False), ["Writer gets all predictions"])
+        self.assertEqual(named("advised", True), [])
+
+    def test_ordered_data_is_shuffled_as_under_ddp_unless_the_job_is_older(self):
+        def seen(job, epochs=1, **changes):
+            module, rows = lit.Module(), []
+            module.train_dataloader = lambda: torch.utils.data.DataLoader(lit.X, 4)
+            module.on_train_batch_start = lambda batch, _: rows.extend(batch[:, 0].tolist())
+            self.fit(module, job, max_epochs=epochs, **changes)
+            return rows
+
+        stored = lit.X[:, 0].tolist()
+        rows = seen("shuffled", 2, accumulate_grad_batches=1)
+        self.assertEqual([sorted(rows[:56]), sorted(rows[56:])], [sorted(stored)] * 2)
+        self.assertEqual(len({tuple(rows[:56]), tuple(rows[56:]), tuple(stored)}), 3)
+        self.assertEqual(seen("asked", use_distributed_sampler=False), stored)
+        describe = tributary.lightning._fit.job_queries.describe
+        with mock.patch("tributary._launch.job_queries.describe", lambda *args: describe(*args)._replace(seed=None)):
+            self.assertEqual(seen("asked", 2)[-56:], stored)
+
+    def test_a_new_job_ignores_the_file_of_an_earlier_requeue(self):
+        self.fit(lit.Module(), None, folder="requeued", max_epochs=1).save_checkpoint(self.dir / "requeued" / "hpc_ckpt_1.ckpt")
+        for job, path, first in ("new", None, 0), ("continued", "hpc", 7):
+            steps = []
+            with mock.patch("pytorch_lightning.plugins.environments.SLURMEnvironment.detect", return_value=True):
+                trainer = lit.trainer(self.dir / "requeued", max_epochs=3, plugins=lit.pl.plugins.environments.LightningEnvironment())
+                tributary.lightning.adopt(trainer, job, ranks=1).fit(lit.Module(at=lambda module: steps.append(module.global_step)), ckpt_path=path)
+            self.assertEqual(steps[0], first)
+
+    def test_lightnings_warnings_of_the_setup_are_shown(self):
+        module = lit.Module()
+        optimizers, schedulers = module.configure_optimizers()
+        module.configure_optimizers = lambda: (optimizers, [{"scheduler": schedulers[0], "intervall": "step"}])
+        with warnings.catch_warnings(record=True, action="always") as shown:
+            self.fit(module, "misspelt", max_epochs=1, log_every_n_steps=50)
+        self.assertRegex("".join(str(x.message) for x in shown), "(?s)intervall.*smaller than the logging interval")
 
     def test_prepare_data_is_skipped_only_if_it_leaves_the_process_unchanged(self):
         from tributary.lightning._prepare import prepare_data

@@ -183,7 +183,7 @@ def lightning():
                 record("prepare_data", 0, True)
 
         def train_dataloader(self):
-            sampler = None if IS_JOB else DistributedSampler(rows, 2, int(os.environ["RANK"]), shuffle=False)
+            sampler = range(len(rows)) if IS_JOB else DistributedSampler(rows, 2, int(os.environ["RANK"]), shuffle=False)
             return DataLoader(rows, 4, sampler=sampler)
 
         def val_dataloader(self):

@@ -21,6 +21,7 @@ class Description(NamedTuple):
     launch_ranks: int = 0  # the ranks that `epoch_steps` assumed in its first script, if they are known
     workers: int = 0  # the workers that it waited for at its start
     led_by: tuple[str, ...] = ()  # the launch and the task that led its last step, if they are known
+    seed: Optional[int] = None  # of the script that created it; None in a job of 0.10.0 or earlier
 
 
 def connection_of(options: dict) -> dict:
@@ -43,6 +44,7 @@ def describe(job: str, connection: dict) -> Optional[Description]:
         answer.get("launch_ranks", 0),
         answer.get("first_workers", 0),
         tuple(answer.get("led_by", ())),
+        answer.get("seed"),
     )
 
 

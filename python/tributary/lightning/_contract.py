@@ -12,9 +12,15 @@ CONTRACT = Contract(
     oldest="2.5",
     newest="2.6",
     names={
-        "Trainer": ("_accelerator_connector", "_data_connector", "_logger_connector"),
+        "Trainer": ("_accelerator_connector", "_checkpoint_connector", "_data_connector", "_logger_connector"),
         "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
         "_accelerator_connector": ("_layer_sync", "cluster_environment", "use_distributed_sampler"),
+        "_checkpoint_connector": (
+            "_hpc_resume_path",
+            "_parse_ckpt_path",
+            "_restore_modules_and_callbacks",
+            "restore_training_state",
+        ),
         "_data_connector": ("prepare_data",),
         "_logger_connector": ("_callback_metrics", "_logged_metrics", "log_metrics", "reset_results"),
         "fit_loop": (

@@ -1,7 +1,8 @@
-"""Warns of what Lightning does with the data under DDP without being asked, and a job does not."""
+"""Handles what Lightning does without being asked, under DDP or SLURM."""
 
+import copy
 import sys
-from typing import Any
+from typing import Any, Callable
 
 import torch
 
@@ -13,17 +14,29 @@ from ._contract import package_of
 PREDICTION_HOOKS = ("on_predict_batch_end", "on_predict_epoch_end", "on_predict_end")
 
 
-@guarded
-def warn_of_order(trainer: Any, loader: torch.utils.data.DataLoader, job: str, warn: WarnOnce) -> None:
-    """Warns of training data in its stored order, which DDP would shuffle."""
-    is_ordered = type(getattr(loader.batch_sampler, "sampler", None)) is torch.utils.data.SequentialSampler
-    if is_ordered and trainer._accelerator_connector.use_distributed_sampler and not trainer.overfit_batches:
-        warn.in_launch(
-            f"order {job}",
-            "job %r: the training data is not shuffled, although Lightning would shuffle it under DDP: "
-            "pass shuffle=True to the DataLoader, or use_distributed_sampler=False to the Trainer to keep this order",
-            job,
-        )
+def batch_sampler_of(trainer: Any, loader: torch.utils.data.DataLoader) -> Any:
+    """Returns the batch sampler of the training data. As under DDP, data in its stored order is shuffled."""
+    own: Any = loader.batch_sampler
+    is_ordered = type(getattr(own, "sampler", None)) is torch.utils.data.SequentialSampler
+    if not is_ordered or not trainer._accelerator_connector.use_distributed_sampler or trainer.overfit_batches:
+        return own
+    shuffled = copy.copy(own)
+    shuffled.sampler = torch.utils.data.RandomSampler(own.sampler.data_source)
+    return shuffled
+
+
+def without_requeue_file(connector: Any, own: Callable, stage: Any, path: Any, *args: Any, **options: Any) -> Any:
+    """Takes the place of `_parse_ckpt_path`, which under SLURM would choose the file of any earlier requeue.
+
+    A job resumes from its own state, and a new one must not begin where an earlier experiment has ended.
+    """
+    kind = type(connector)
+    if path is None:
+        connector.__class__ = type(kind.__name__, (kind,), {"_hpc_resume_path": None})
+    try:
+        return own(stage, path, *args, **options)
+    finally:
+        connector.__class__ = kind
 
 
 @guarded

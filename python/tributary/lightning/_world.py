@@ -38,13 +38,22 @@ class SetupLead:
     @contextlib.contextmanager
     def profile(self, own: Callable, name: str) -> Iterator[Any]:
         """Takes the place of the profiler's context, within which Lightning calls each hook."""
+        with self._as_in_hook(), own(name) as action:
+            yield action
+
+    def call(self, own: Callable, *args: Any, **options: Any) -> Any:
+        """Runs a part of Lightning's setup like a hook, so that the first process shows its warnings."""
+        with self._as_in_hook():
+            return own(*args, **options)
+
+    @contextlib.contextmanager
+    def _as_in_hook(self) -> Iterator[None]:
         outermost = self._between_hooks
         if outermost:
             self._between_hooks = False
             set_rank(self._strategy, int(not self.first))
         try:
-            with own(name) as action:
-                yield action
+            yield
         finally:
             if outermost:
                 self._between_hooks = True

@@ -40,7 +40,8 @@ func (j *jobs) describe(ctx context.Context, q *describeRequest) (describeReply,
 	lr, err := rec.Spec.BaseLR()
 	r := describeReply{LaunchRanks: rec.LaunchRanks, FirstWorkers: rec.Spec.Workers, LedBy: j.lastLeader(ctx, rec)}
 	r.Opened = &Opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates,
-		ScriptFolder: rec.Folder, tableReply: tableReply{BaseLR: lr, Submission: SubmissionText(uint64(rec.SubmissionID()))}}
+		ScriptFolder: rec.Folder, Seed: rec.Seeds.Loop,
+		tableReply: tableReply{BaseLR: lr, Submission: SubmissionText(uint64(rec.SubmissionID()))}}
 	return r, err
 }
 
