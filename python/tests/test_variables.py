@@ -258,18 +258,20 @@ class Kept(Scripts):
             result = self.launch(script, crash_at=crash_at)
         self.assertEqual(result[0], (4.0, 2.0))
 
-    def test_replay_does_not_lead_before_its_step(self):
+    def test_only_the_leaders_own_unit_leads_before_its_step(self):
         def script(opt, train):
             step = 0
             for x, _ in opt.loader(DATA, 4, seed=0):
                 led.append(step if opt.leads else None)
+                is_main = opt.leads
                 train(x)
+                self.assertTrue(is_main)
                 step += 1
 
         led = []
         for crash_at in 2, None:
-            self.launch(script, crash_at=crash_at, steps=4, ranks=1)
-        self.assertEqual(led, [0, 1, 2, None, 2, 3])
+            self.launch(script, crash_at=crash_at, steps=3)
+        self.assertEqual(led, [0, None, 1, None, 2, None, 2, None])
 
     def test_new_launch_repeats_the_end_of_an_epoch(self):
         def script(opt, train):

@@ -1,12 +1,14 @@
 """Finds the code that the script may run after its present call of this package."""
 
 import ast
+import functools
 import inspect
 import types
 from typing import Any, Iterator
 
 from .._base.inspection import attributes_of, words_in
-from .._base.syntax import loops_around, tree_of
+from .._base.script_files import is_library
+from .._base.syntax import assignments, loops_around, own_nodes, tree_of
 from .._evaluation.reach import CALLABLES, Reach, value_of
 
 SEARCHED = 5000  # functions, classes and other objects, the nearest first
@@ -33,6 +35,20 @@ def is_in_users_loop(frame: types.FrameType, as_test: bool) -> bool:
     if as_test:
         return any(isinstance(x, ast.While) and frame.f_lineno <= (x.test.end_lineno or 0) for x in loops)
     return tree is not None and (bool(loops) or (frame.f_back is not None and is_in_users_loop(frame.f_back, False)))
+
+
+def keeps_answer(frame: types.FrameType) -> bool:
+    """Reports whether a caller may use a result after the next step(): a library, or code that assigns it."""
+    if is_library(str(frame.f_globals.get("__name__"))):
+        return True
+    return frame.f_lineno in _lines_that_assign_lead(frame.f_code)
+
+
+@functools.lru_cache(maxsize=64)
+def _lines_that_assign_lead(code: types.CodeType) -> set[int]:
+    tree = tree_of(code)
+    values = (value for node in (() if tree is None else own_nodes(tree)) for _, value in assignments(node))
+    return {x.lineno for value in values for x in ast.walk(value) if isinstance(x, ast.Attribute) and x.attr == "leads"}
 
 
 def words_of_caller() -> set[str]:

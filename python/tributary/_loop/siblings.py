@@ -69,7 +69,7 @@ class Siblings(threading.local):
         return {id(t) for loop in self._open() if not loop.due.ended for t in loop.tensors.all}
 
     def beginning(self, loop: Loop) -> None:
-        """Takes note of a unit of the job that paces its loop. In a rehearsal, the loop's other jobs must not step either."""
+        """Takes note of a unit of the job that paces its loop. In its rehearsal, no other job may step."""
         if loop.due.rehearses:
             self._rehearsing = weakref.ref(loop)
         elif self._rehearsing() is loop:

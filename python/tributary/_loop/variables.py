@@ -167,7 +167,7 @@ class Variables:
                 "lost-with-number",
                 f"job {self._member.job!r} keeps {word_of(number)}, so a restarted process would lack the "
                 f"{word_of(write.key)} of {shown(write.file)}:{write.target.lineno}: save the best weights to a file "
-                "with a fixed name, set things up before the loop or when they are None, or name the numbers with keep=",
+                "with a fixed name, set things up before the loop or when they are None, or choose numbers with keep=",
             )
 
     def _add(self, found: Found, role: Role, travels: bool = False) -> None:
