@@ -21,7 +21,7 @@ var contents = []chapter{
 		{"../README.md", "Overview", 999, "What is Tributary, and what are its limits? How do I try it, or start `ps` and `worker` processes?"},
 		{"install.md", "Install", 500, "How do I install the package, or use it in a notebook? Which variables does my script get?"},
 		{"tutorial.md", "Tutorial", 1100, "How do I port a small script, kill a process, resume, and get the model?"},
-		{"concepts.md", "Concepts", 950, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need? How do I keep experiments apart?"},
+		{"concepts.md", "Concepts", 1050, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need? How do I keep experiments apart?"},
 		{"guarantees.md", "Guarantees", 900, "When are results bitwise reproducible? What can a crash lose?"},
 		{"benchmarks.md", "Benchmarks", 3400, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
 	}},

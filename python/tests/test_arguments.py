@@ -108,11 +108,11 @@ class Arguments(WithCluster):
         with self.assertRaisesRegex(ValueError, "no name.*TRIBUTARY_JOB"):
             self.optimizer(network())
         with mock.patch.dict(os.environ, TRIBUTARY_JOB="launched", TRIBUTARY_RANKS="3", WORLD_SIZE="2"):
-            opt = self.optimizer(network())
+            opt = self.optimizer(network(), steps=300)
             self.assertEqual((opt.job, opt.ranks), ("launched", 3))
-            self.assertEqual(self.optimizer(network(), "own", ranks=1).ranks, 1)
+            self.assertEqual(self.optimizer(network(), "own", ranks=1, steps=300).ranks, 1)
         with mock.patch.dict(os.environ, WORLD_SIZE="2"):
-            self.assertEqual(self.optimizer(network(), "world").ranks, 2)
+            self.assertEqual(self.optimizer(network(), "world", steps=300).ranks, 2)
             self.assertEqual(self.optimizer(network(), "launched").ranks, 3)  # a job that exists keeps its ranks
             with self.assertRaisesRegex(tributary.JobDiffers, "ranks"):
                 self.optimizer(network(), "launched", ranks=2)

@@ -45,8 +45,8 @@ class Bundle(unittest.TestCase):
         whole = self.launch(folder, "-n 3 --bundle 4", "train.py")
         self.assertIn("a step has 12 batches", whole)
         result = re.search(r"result 12 \w+", whole)[0]
-        self.assertIn("has finished", self.launch(folder, "-n 1", "train.py"), "the job keeps its bundles")
-        self.assertIn("is 4 there and 5 here", self.launch(folder, "--bundle 5", "train.py", succeeds=False))
+        self.assertIn("has finished", self.launch(folder, "-n 1 --accept-result", "train.py"), "the job keeps its bundles")
+        self.assertIn("is 4 there and 5 here", self.launch(folder, "--bundle 5 --accept-result", "train.py", succeeds=False))
         self.assertIn(result, self.launch(folder, "--fresh -n 2 --ranks 12 --bundle 4", "train.py"), "divided")
         self.assertNotIn(result, self.launch(folder, "--fresh --ranks 12", "train.py"), "the flag had no effect")
         self.assertIn("does not divide", self.launch(folder, "--ranks 6 --bundle 4", "train.py", succeeds=False))

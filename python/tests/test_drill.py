@@ -206,10 +206,10 @@ class Scripts(Jobs):
         opt.close()
         cases = {"at step 0 of 3": lambda: self.wrap(model, "short", steps=3),
                  "at step 3 of 9.*--fresh": lambda: self.wrap(model, "resumed", steps=9),
-                 "recompute=False": lambda: self.wrap(model, "own", recompute=False),
-                 "asynchronous": lambda: self.wrap(model, "async", settings={"staleness": -1}),
-                 "without a rank": lambda: self.wrap(model, "shrink", settings={"on_loss": "shrink"}),
-                 "DiLoCo": lambda: tributary.DiLoCo(model, torch.optim.SGD(model.parameters(), lr=1), "diloco", every=2, nats=self.cluster.nats)}
+                 "recompute=False": lambda: self.wrap(model, "own", recompute=False, steps=300),
+                 "asynchronous": lambda: self.wrap(model, "async", settings={"staleness": -1}, steps=300),
+                 "without a rank": lambda: self.wrap(model, "shrink", settings={"on_loss": "shrink"}, steps=300),
+                 "DiLoCo": lambda: tributary.DiLoCo(model, torch.optim.SGD(model.parameters(), lr=1), "diloco", every=2, nats=self.cluster.nats, steps=300)}
         for text, join in cases.items():
             with mock.patch.dict(os.environ, TRIBUTARY_RUN_DRILL=json.dumps({"steps": [3], "folder": self.cluster.dir.name})):
                 self.assertRaisesRegex(tributary.Invalid, text, join)

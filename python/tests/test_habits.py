@@ -391,7 +391,7 @@ class Habits(unittest.TestCase):
                 return 9
 
         with self.assertRaisesRegex(tributary.TributaryError, "read in its order and has no state_dict.*loop over it yourself"):
-            self.optimizer(problem()[1], "lines").loader(Lines(), batch_size=3)
+            self.optimizer(problem()[1], "lines", steps=300).loader(Lines(), batch_size=3)
 
 
 if __name__ == "__main__":

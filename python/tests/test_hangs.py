@@ -213,7 +213,7 @@ class OnACluster(Case):
     def test_the_field_is_no_difference(self):
         def join(**timeouts):
             settings = {"timeouts": timeouts} if timeouts else {}
-            return tributary.join(self.job, {"w": np.zeros(2)}, nats=self.cluster.nats, settings=settings)
+            return tributary.join(self.job, {"w": np.zeros(2)}, steps=300, nats=self.cluster.nats, settings=settings)
 
         with join(step="1h", worker="1m") as first:
             first.pull()
@@ -250,7 +250,7 @@ class OnACluster(Case):
     def test_a_wait_in_another_job_does_not_count(self):
         self.python("""
             late = {"workers": 2, "timeouts": {"start": "6s"}}
-            train(lambda step: step == 30 and tributary.join("late", {"w": np.ones(2)}, ranks=2, settings=late).pull())
+            train(lambda step: step == 30 and tributary.join("late", {"w": np.ones(2)}, steps=300, ranks=2, settings=late).pull())
         """, code=0)
 
     @long

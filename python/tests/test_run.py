@@ -130,7 +130,7 @@ class Run(Launch):
         first = self.run_to_end("fit.py")
         self.assertIn('job "fit" finished after 40 steps', first)
         self.script("tributary.join('fit', {'w': np.ones(8)}).pull()")  # Done is not caught, as with Optimizer
-        again = self.run_to_end("-n", "2", "--ranks", "1", "fit.py").splitlines()
+        again = self.run_to_end("-n", "2", "--ranks", "1", "--accept-result", "fit.py").splitlines()
         self.assertEqual(len(again), 2, again)  # after the line that every run begins with
         self.assertRegex(again[1], "--fresh starts over")
         self.script("train()")
@@ -139,7 +139,7 @@ class Run(Launch):
     def test_other_arguments(self):
         self.script("train(lambda step: step == int(sys.argv[-1]) and sys.exit())")
         self.assertIn("stopped at step 3", self.run_to_end("fit.py", "--data=a", "--hf_token", "first", "--quit", "3"))
-        out = self.run_to_end("fit.py", "--hf_token", "second", "--data", "a", "--quit", "99")
+        out = self.run_to_end("--accept-result", "fit.py", "--hf_token", "second", "--data", "a", "--quit", "99")
         self.assertIn("continues with other arguments: it had --quit 3 where this run has --quit 99\n", out)
         self.assertNotIn("other arguments", self.run_to_end("fit.py", "--data", "a", "--hf_token=third", "--quit", "99"))
         other = "fit.py", "--data", "b", "--hf_token=third", "--quit", "99"
@@ -157,9 +157,9 @@ class Run(Launch):
         self.assertNotIn("joined a job", self.run_to_end("fit.py"))
 
     def test_changed_script_is_told_about_fresh(self):
-        self.script("train()")
+        self.script("train(lambda step: step == 3 and sys.exit())")
         self.run_to_end("fit.py")
-        self.script("train()", start=FIT.replace("lr=0.01", "lr=0.02"))
+        self.script("train()", start=FIT.replace("ones(8)", "ones(9)"))
         self.assertRegex(self.run_to_end("fit.py", code=1).splitlines()[-1], "JobDiffers.*--fresh deletes the job in runs/fit")
 
     def test_invalid_arguments_are_not_tried_again(self):

@@ -53,7 +53,7 @@ class Sessions(unittest.TestCase):
         s.pull()
         s.step(0, lambda params: params)
         np.testing.assert_equal(s.pull().params, (np.full(2, 0.5), np.full(3, 0.5)))
-        self.assertEqual(self.join("stacked", {"w": [np.ones(2), np.ones(2)]})._tensors, [("w", (2, 2))])
+        self.assertEqual(self.join("stacked", {"w": [np.ones(2), np.ones(2)]}, steps=300)._tensors, [("w", (2, 2))])
         for bad, text in (({"a.b": 1, "a": {"b": 2}}, "two arrays of the tree have the name a.b"), ([np.ones(2), "relu"], "1 is a str: want arrays")):
             with self.assertRaisesRegex((TypeError, tributary.Invalid), text):
                 self.join("bad-tree", bad)
@@ -91,7 +91,7 @@ class Sessions(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "cgo needs a player that maximizes"):
             self.join("unknown", {"w": np.zeros(3)}, rule="cgo")
         with self.assertRaisesRegex(ValueError, 'tensor "w" is .Inf at element 1'):
-            self.join("unknown", {"w": np.array([0, np.inf])})
+            self.join("unknown", {"w": np.array([0, np.inf])}, steps=300)
 
     def test_bad_input(self):
         s = self.join("checked", {"w": np.zeros(3)}, rule="sgd", lr=0.1, steps=5, ranks=1)

@@ -57,7 +57,7 @@ class Starting(WithCluster):
         self.assertNotIn("made before", "".join(logs.output))
 
     def test_a_job_that_others_train_needs_force(self):
-        self.optimizer(network(), "in-use")
+        self.optimizer(network(), "in-use", steps=300)
         results = []
 
         def delete():
@@ -98,7 +98,7 @@ class Starting(WithCluster):
         def wide(n):
             return torch.nn.Sequential(*(torch.nn.Linear(n, n) for _ in range(4)))
 
-        self.optimizer(wide(2), "terms", lr=0.5, clip=1.0).close()
+        self.optimizer(wide(2), "terms", lr=0.5, clip=1.0, steps=300).close()
         self.optimizer(wide(2), "terms", lr=0.5, clip=1.0, betas=(0.9, 0.999), ranks=1).close()  # defaults, written out
         with self.assertRaises(tributary.JobDiffers) as caught:
             self.optimizer(wide(3), "terms", lr=0.25, clip=2.0, settings={"on_loss": "wait"})

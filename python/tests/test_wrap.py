@@ -311,15 +311,15 @@ class Wrap(unittest.TestCase):
                 with self.assertRaisesRegex(tributary.Invalid, "it had --data a where this run has --data b"):
                     trains()
 
-    def test_default_length_is_named(self):
+    def test_length_is_needed_and_ends_the_training(self):
         model = Net()
+        with self.assertRaisesRegex(tributary.Invalid, "has no length.*steps="):
+            self.wrap(model, optim.AdamW(model.parameters()), steps=None)
         with self.assertLogs("tributary", "WARNING") as logs:
-            self.wrap(model, optim.AdamW(model.parameters()))
             opt = self.wrap(model, optim.AdamW(model.parameters()), steps=1)
             train(model, opt)
             opt.step()
-        default, finished = [line for line in logs.output if "steps=" in line]
-        self.assertIn("the default of 300 steps", default)
+        [finished] = [line for line in logs.output if "steps=" in line]
         self.assertIn("has finished its 1 steps", finished)
 
     def test_finished_job(self):

@@ -17,7 +17,7 @@ class ZerothOrder(Optimizer):
     """An optimizer that needs no backward pass (MeZO), so that the model's device holds no
     gradients, activations for them, or optimizer state.
 
-        opt = tributary.ZerothOrder(model, "job", lr=1e-6)
+        opt = tributary.ZerothOrder(model, "job", lr=1e-6, steps=1000)
         for x, y in opt.loader(dataset):
             opt.step(lambda: loss_fn(model(x), y))
 

@@ -4,7 +4,8 @@ import contextlib
 import hashlib
 import json
 import os
-from typing import Optional
+import sys
+from typing import NoReturn, Optional
 
 
 def path_of(kind: str, *key: object) -> Optional[str]:
@@ -30,7 +31,16 @@ def has_happened(*key: object) -> bool:
     return os.path.exists(path_of("once", *key) or "")
 
 
-def tell_launcher(event: str, job: str) -> None:
+def tell_launcher(event: str, job: str, **fields: int) -> None:
     """Appends an event to this process's journal, which cmd/internal/bridge/attach/journal.go describes."""
     with contextlib.suppress(KeyError, OSError), open(os.environ["TRIBUTARY_RUN_JOURNAL"], "a") as journal:
-        journal.write(json.dumps({"event": event, "job": job}) + "\n")
+        journal.write(json.dumps({"event": event, "job": job, **fields}) + "\n")
+
+
+def exit_for_restart(event: str, job: str) -> NoReturn:
+    """Ends the process with an event after which the launcher starts the script again."""
+    for stream in sys.stdout, sys.stderr:
+        with contextlib.suppress(AttributeError, OSError, ValueError):  # The script may have replaced or closed it.
+            stream.flush()
+    tell_launcher(event, job)
+    os._exit(1)  # The caller may be a thread, or go on after any exception.

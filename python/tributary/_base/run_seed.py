@@ -32,10 +32,7 @@ def start_again_without() -> None:
     if not SEED:
         return
     print("tributary: federated code must not have the run's seed, so the script starts again", file=sys.stderr)
-    for stream in sys.stdout, sys.stderr:
-        stream.flush()
-    run_folder.tell_launcher("wants no seed", "")
-    os._exit(1)  # The caller may be a thread, or retry after any exception.
+    run_folder.exit_for_restart("wants no seed", "")
 
 
 def replace() -> None:

@@ -1,7 +1,10 @@
 """Ends a job, or a step of it, without further gradients from this process."""
 
+import os
+import sys
 from typing import Iterable
 
+from .._base.run_folder import tell_launcher
 from ..errors import Done, Stopped
 from ..session import Session
 
@@ -10,6 +13,18 @@ def pass_ranks(session: Session, step: int, ranks: Iterable[int]) -> None:
     """Lets a step commit without some ranks of the work that was pulled last. They keep their place in the data."""
     for rank in ranks:
         session.push(rank, null=True, state=session.state(rank, step))
+
+
+def announce_leaving(session: Session, step: int) -> None:
+    """Tells `tributary run` that the leader leaves its unfinished job, which it stops if the script succeeds.
+
+    Only the launcher sees the exit status. Until then the process keeps its ranks, or the next leader would train on.
+    """
+    if "TRIBUTARY_RUN_JOURNAL" not in os.environ or os.getpid() != session._worker.pid:
+        return
+    tell_launcher("leaves", session.job, step=step)
+    if sys.exc_info()[0] in (None, SystemExit) and not hasattr(sys, "last_type"):
+        session._worker.hold()
 
 
 def finish(session: Session, step: int) -> None:

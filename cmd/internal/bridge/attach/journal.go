@@ -31,6 +31,8 @@ const (
 	NotFinite  Event = "not finite" // A push of the script's worker in the step was not finite.
 
 	WantsNoSeed Event = "wants no seed" // The script exits, because its random numbers must be secret.
+	TrainsAgain Event = "trains again"  // The script exits, because an earlier launch has completed the job.
+	Leaves      Event = "leaves"        // The script leaves the unfinished job at the step, as its leader.
 )
 
 // Entry is one line of a [Journal].

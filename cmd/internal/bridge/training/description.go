@@ -42,6 +42,7 @@ type Description struct {
 	ScriptFolder  string            `json:"script_folder"` // becomes [job.Record.Folder]
 	LaunchRanks   int               `json:"launch_ranks"`  // becomes [job.Record.LaunchRanks]
 	Seeds         job.ScriptSeeds   `json:"seeds"`         // becomes [job.Record.Seeds]
+	NeedsSteps    bool              `json:"needs_steps"`   // A new job gets no default length.
 	loopCode
 }
 

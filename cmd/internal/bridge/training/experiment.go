@@ -13,6 +13,7 @@ type script struct {
 	// Options holds the command-line options, each with its values and without secrets.
 	Options []string `json:"options"`
 	forms   storedForms
+	steps   uint64   // the length that it asks for, or 0
 	masked  []string // the options as releases 0.4.0 to 0.10.0 stored them, whose variants are digests of these
 	// Released holds the options as release 0.3.0 stored them. They are only compared with what it has stored.
 	Released []string `json:"released"`
@@ -24,6 +25,8 @@ type script struct {
 	Advice string `json:"advice"` // A refusal includes this text, which depends on the launcher.
 	// JoinAdvice replaces Advice while the job is being trained.
 	JoinAdvice string `json:"join_advice"`
+	// ResumeAdvice replaces Advice for an unfinished job that nobody trains.
+	ResumeAdvice string `json:"resume_advice"`
 	// Part says that the launcher has declared itself a part of a larger job, whose data may lie at other paths.
 	Part bool `json:"part"`
 	// Machine identifies the launcher's machine, unless that runs the whole cluster. Paths names the options whose values are paths.
@@ -48,6 +51,9 @@ type experiment struct {
 	Variants []string `json:"variants,omitempty"`
 	// PerMachine names the options in which those processes differed.
 	PerMachine []string `json:"per_machine,omitempty"`
+
+	// Steps is the job's length in that launch. Releases before 0.11.0 did not store it.
+	Steps uint64 `json:"steps,omitempty"`
 
 	forms    storedForms
 	released bool // Release 0.3.0 stored the options.

@@ -124,6 +124,11 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 		return nil, err
 	}
 	l.cmd.adoptJobOf(l.backup)
+	if l.again != "" {
+		if err := l.moveAside(l.again); err != nil {
+			return nil, errors.Join(err, unlock())
+		}
+	}
 	if err := l.beginFresh(); err != nil {
 		return nil, errors.Join(err, unlock())
 	}

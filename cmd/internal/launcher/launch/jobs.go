@@ -43,13 +43,21 @@ func (l *launcher) jobs(ctx context.Context, further ...string) ([]storedJob, er
 		if l.cmd.joins() && rec.Name != l.cmd.Job && !slices.Contains(further, rec.Name) {
 			continue
 		}
-		h, err := localrun.ReadHistory(ctx, l.cluster.auth, rec)
+		j, err := l.storedJobOf(ctx, rec)
 		if err != nil {
 			return nil, err
 		}
-		jobs = append(jobs, storedJob{rec, h.State, h.Step()})
+		jobs = append(jobs, j)
 	}
 	return jobs, nil
+}
+
+func (l *launcher) storedJobOf(ctx context.Context, rec *job.Record) (storedJob, error) {
+	h, err := localrun.ReadHistory(ctx, l.cluster.auth, rec)
+	if err != nil {
+		return storedJob{}, err
+	}
+	return storedJob{rec, h.State, h.Step()}, nil
 }
 
 // askDefaultJob reads the job l.cmd.Job from its coordinator, because a worker's credentials cannot read the store.
@@ -148,7 +156,11 @@ func (l *launcher) resumeJob(ctx context.Context, j storedJob) error {
 			return errors.Join(err, ctx.Err())
 		}
 	}
-	l.out.say("resuming job %q from its checkpoint at %s %d of %d; --fresh starts over", j.rec.Name, jobflags.StepUnit(j.rec.Spec), s.Checkpoint, s.Steps)
+	fresh := "; --fresh starts over"
+	if l.cmd.joins() {
+		fresh = ""
+	}
+	l.out.say("resuming job %q from its checkpoint at %s %d of %d%s", j.rec.Name, jobflags.StepUnit(j.rec.Spec), s.Checkpoint, s.Steps, fresh)
 	if ended { // Only a stopped or halted job needs this command. A job whose server was killed resumes by itself.
 		err = servers.Resume(ctx, j.rec, "")
 	}
@@ -197,15 +209,21 @@ func (l *launcher) stopJobs(ctx context.Context) error {
 		case s.State == watch.Halted:
 			err = errors.Join(err, fmt.Errorf("%w%s", haltedError(name, &s), l.requests().Advice(ctx, name)))
 		case l.cmd.EOF:
-		case s.State == watch.Stopped && s.Step == 0:
-			l.out.say("job %q stopped at %s 0 of %d; the same command resumes it", name, unit, s.Steps)
 		case s.State == watch.Stopped:
-			l.out.say("job %q stopped at %s %d of %d, with a checkpoint; the same command resumes it", name, unit, s.Step, s.Steps)
+			l.sayStopped(j.rec, &s)
 		case l.cluster.finished[name] != steps: // If the job finished in an earlier run, the script has said so.
 			l.out.say("job %q finished after %d %ss", name, s.Step, unit)
 		}
 	}
 	return err
+}
+
+func (l *launcher) sayStopped(rec *job.Record, s *watch.Status) {
+	saved := ", with a checkpoint"
+	if s.Step == 0 {
+		saved = ""
+	}
+	l.out.say("job %q stopped at %s %d of %d%s; the same command resumes it", rec.Name, jobflags.StepUnit(rec.Spec), s.Step, s.Steps, saved)
 }
 
 // haltedError returns an error that says why a job has halted, and how to resume the job after `tributary run` exits.

@@ -42,7 +42,7 @@ type Cmd struct {
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh        bool     `help:"Delete the job, or the jobs that the script has named, and start over. Other jobs in the folder stay." env:"-"`
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
-	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
+	AcceptResult bool     `help:"Let the script take the result of a finished job instead of training again, and use a job that had other arguments." env:"-"`
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
 	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3; an hour of training resets the count)." placeholder:"N"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again; then test a takeover." placeholder:"STEP" env:"-"`
@@ -176,6 +176,10 @@ type launcher struct {
 	outdated []string // the jobs that --fresh has yet to delete
 	saves    *saveExchange
 	seed     atomic.Uint32 // the [runSeed], or 0 until it is known
+	uses     uses
+	// completed is the value of TRIBUTARY_RUN_COMPLETED, which has a [completedJob] by name.
+	completed string
+	again     string // the completed job because of which the run starts over
 	// connected is set when the journal of a Python script says that it connects to the cluster.
 	connected atomic.Bool
 	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
@@ -191,7 +195,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return c.runOn(ctx, realSystem{out: out}, out)
 }
 
-func (c *Cmd) runOn(ctx context.Context, s system, out *console) (err error) {
+func (c *Cmd) runOn(ctx context.Context, s system, out *console) error {
 	warning := c.ignoredFlags() // Call this first, because complete gives --dir a default.
 	if err := c.complete(); err != nil {
 		return err
@@ -213,8 +217,18 @@ func (c *Cmd) runOn(ctx context.Context, s system, out *console) (err error) {
 	if c.list != nil {
 		return l.runListed(ctx, command)
 	}
-	l.watchesAll = func() bool { return !c.joins() }
 	l.sayRanks()
+	if err := l.runUnlisted(ctx, command); !errors.Is(err, errTrainsAgain) {
+		return err
+	}
+	l = &launcher{system: s, cmd: c, out: out, log: slog.New(slog.DiscardHandler), again: l.uses.trainsAgain()}
+	return l.runUnlisted(ctx, command)
+}
+
+// runUnlisted is [Cmd.Run] without a list of machines.
+func (l *launcher) runUnlisted(ctx context.Context, command []string) (err error) {
+	c := l.cmd
+	l.watchesAll = func() bool { return !c.joins() }
 	defer l.sayReused()
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)
@@ -254,7 +268,7 @@ func (l *launcher) connect(ctx context.Context) error {
 			return err
 		}
 		l.out.say("%s for the cluster at %s", processCount(c.Nproc), c.At())
-		return l.askForSeed(ctx)
+		return cmp.Or(l.askForSeed(ctx), l.resumeLeftJobs(ctx))
 	}
 	if err := l.startCluster(ctx); err != nil {
 		return err
@@ -349,6 +363,7 @@ func (l *launcher) runScripts(ctx context.Context, command []string) (err error)
 		return fmt.Errorf("--drill: %w", err)
 	}
 	l.exchangeSaves()
+	l.findCompleted(ctx)
 	inTime, cancel := l.cmd.scriptsTime(ctx)
 	defer cancel()
 	ended := l.startScripts(ctx, command)
@@ -373,8 +388,11 @@ func (l *launcher) runScripts(ctx context.Context, command []string) (err error)
 	if err == nil && l.cmd.Nproc > 1 && l.noneJoined(ctx) {
 		l.warnNoneJoined()
 	}
+	if err == nil {
+		l.noteCompleted(!l.cmd.joins() && l.cmd.Host == "")
+	}
 	if l.cmd.joins() {
-		return err
+		return cmp.Or(err, l.reportLeftJobs())
 	}
 	if stopErr := l.stopJobs(context.Background()); stopErr != nil {
 		if errors.Is(err, cli.ErrStopped) { // Drop ErrStopped, whose exit code would hide stopErr.
@@ -394,6 +412,7 @@ func (l *launcher) noteEntry(p *process, e attach.Entry) {
 		l.connected.Store(true)
 		return
 	}
+	l.uses.noteEntry(e)
 	l.saves.noteEntry(p, e)
 }
 

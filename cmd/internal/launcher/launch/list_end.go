@@ -71,6 +71,9 @@ func (m *listed) endTogether(signalled context.Context, own *scripts) error {
 	if !errors.As(failure, new(unsaved)) {
 		failure = errors.Join(failure, m.checkSaves(signalled))
 	}
+	if end == machines.Finished && failure == nil && own.err == nil && signalled.Err() == nil {
+		m.noteCompleted(!m.peers.View().Any(func(s machines.State) bool { return s.Failed || s.Interrupted }))
+	}
 	if b := m.cluster.broker; b != nil {
 		m.awaitClients(func() bool { return b.ClientsNamed(guestName+" control") > 0 })
 	}

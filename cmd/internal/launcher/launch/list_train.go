@@ -38,6 +38,9 @@ func (m *listed) train(ctx context.Context, command []string) error {
 	own := &scripts{halt: halt, inTime: inTime}
 	m.exchangeSaves()
 	m.seed.Store(uint32(cmp.Or(m.storedSeed(ctx), seedOf(m.plan.Run, m.cmd.Job))))
+	if !m.late {
+		m.findCompleted(ctx)
+	}
 	// A script that comes too late would overwrite the results. It waits, because the others may begin another job.
 	tooLate := m.late && m.trainingIsOver(ctx)
 	if tooLate {

@@ -82,7 +82,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script),
 		"RUN_PORTS": cmp.Or(access.Records, os.Getenv(loopback.Variable)), "RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 		"TRUSTED_NETWORK": c.TrustVariable(), "RUN_TRUSTS": c.TrustVariable(),
-		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "", "RUN_LAST_SAVE": "",
+		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "", "RUN_LAST_SAVE": "", "RUN_COMPLETED": l.completed,
 		"BUNDLE": c.bundleVariable(), "REPLICAS": c.replicasVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
@@ -126,7 +126,7 @@ func (l *launcher) brokerVariables() []string {
 // They differ only in outputs, or this machine has not trained the job and has paths of its own.
 func (l *launcher) sayReused() {
 	name := l.reused.Load()
-	if name == nil || l.cmd.AcceptResult {
+	if name == nil || l.cmd.AcceptResult || l.uses.trainsAgain() != "" {
 		return
 	}
 	fresh := ", or delete the finished one with --fresh"
@@ -163,6 +163,9 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		err := l.system.runScript(work, p, command, slices.Concat(env, l.cmd.ownVariables(p.index), l.brokerVariables(), p.begin(), further))
 		// A script that handles SIGTERM may exit with any status.
 		l.saves.noteExit(p, work.Err() == nil && (err == nil || ctx.Err() == nil && !wasKilled(err)))
+		if err == nil && work.Err() == nil && ctx.Err() == nil {
+			l.stopLeftJobs(ctx, p)
+		}
 		return err
 	})
 	l.saves.noteStart()
@@ -194,7 +197,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		stopWorkers()
 		l.notFinite = lastNotFinite(watcher.processes)
 		failure := failureOf(ends, func(job string) bool { return l.hasLeader(ctx, job) })
-		end(cmp.Or(watcher.close(ctx), errors.Join(failure, lost)))
+		end(cmp.Or(watcher.close(ctx), errors.Join(failure, lost), l.noStepError()))
 		return nil
 	})
 	return ended
@@ -220,6 +223,9 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 		if errors.As(err, &crash) && crash.is("Refused") { // Other processes would get the wrong result, too.
 			_, finding, _ := strings.Cut(crash.exception, ": ")
 			w.endRun("", fmt.Errorf("the script was refused, and is not started again: %s", finding))
+		}
+		if l.uses.trainsAgain() != "" {
+			w.endRun("", errTrainsAgain)
 		}
 		if err == nil || ctx.Err() != nil || w.endsRun(ctx, err) {
 			return scriptEnd{}

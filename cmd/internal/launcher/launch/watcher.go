@@ -228,6 +228,8 @@ func (w *watcher) endRun(stuckJob string, why error) {
 // hopeless marks the error of a run that the watcher has ended. Starting the scripts again would not help.
 type hopeless struct{ error }
 
+func (h hopeless) Unwrap() error { return h.error }
+
 // close is called when all scripts have ended. It returns the reason if the watcher has ended them.
 func (w *watcher) close(ctx context.Context) error {
 	_ = os.RemoveAll(w.folder)
