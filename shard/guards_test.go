@@ -408,6 +408,23 @@ func TestDroppedContributionIsNotOffered(t *testing.T) {
 	}
 }
 
+func TestManyOffersAreRepeatedLessOften(t *testing.T) {
+	for offered, want := range map[int]int{fewOffers: 20, 1000: 2} {
+		o := roundOf(t, 2, func(*Config) {}).shards[0].offers
+		o.now, o.led.Study.Unanswered, o.led.Next, o.outs = 0, true, 1, nil
+		for rank := range offered {
+			o.reports[offer{rank: rank}] = wire.Header{}
+		}
+		for range 20 {
+			o.now += reportEvery
+			o.repeat()
+		}
+		if len(o.outs) != want*offered {
+			t.Errorf("%d messages for %d offers, want %d for each", len(o.outs), offered, want)
+		}
+	}
+}
+
 func TestRowsOfAnotherVersionAreNotRestored(t *testing.T) {
 	restored, later := storyOfFile(t, 1, oneTable).shards[0], storyOfFile(t, 1, "seed: 1")
 	later.step(0)

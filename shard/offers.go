@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -19,7 +20,8 @@ type offers struct {
 	noise uint64 // the step that [Shard.offerNoise] last offered, plus 1
 	// reports holds the offers of a steered job. A new coordinator needs the clients' metrics in them
 	// until the steering process has answered about their round.
-	reports map[offer]wire.Header
+	reports  map[offer]wire.Header
+	repeated time.Duration // when they were last repeated
 }
 
 type offer struct {
@@ -43,7 +45,18 @@ func (s *offers) add(rank int, t uint64) {
 	}
 }
 
+// Up to fewOffers are repeated with every report. More are repeated only after offerPause for each, or else a round of
+// thousands of clients would spend most of its time on repetitions.
+const (
+	fewOffers  = 64
+	offerPause = time.Millisecond
+)
+
 func (s *offers) repeat() {
+	if n := len(s.made) + len(s.reports); n > fewOffers && s.now-s.repeated < time.Duration(n)*offerPause {
+		return
+	}
+	s.repeated = s.now
 	for _, m := range slices.SortedFunc(maps.Keys(s.made), offer.compare) {
 		s.send(m)
 	}
