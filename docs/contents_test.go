@@ -26,7 +26,7 @@ var contents = []chapter{
 		{"benchmarks.md", "Benchmarks", 3400, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
 	}},
 	{"Train with PyTorch", []listedPage{
-		{"pytorch.md", "Train a PyTorch model", 1350, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
+		{"pytorch.md", "Train a PyTorch model", 1400, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
 		{"ddp.md", "Coming from DDP", 1200, "How do I port a script for DDP, torchrun or FSDP2?"},
 		{"frameworks.md", "Frameworks", 2100, "How do I use Hugging Face's `Trainer`, Lightning, Accelerate, JAX or numpy?"},
 		{"restarts.md", "Restarts", 2200, "How does my script survive a restart, keep its own state, and recover from a hang?"},

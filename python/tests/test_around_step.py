@@ -226,6 +226,91 @@ class Writes(Loops):
         self.assertIn("stopped", self.cluster.ps("status", self.job))
 
 
+class Timing(Loops):
+    def test_a_first_write_that_meets_a_restart(self):
+        def once(model, version):
+            if version == 3:
+                model.scale.data.mul_(0.5)
+
+        self.check(after=once)
+
+    def test_a_write_at_the_end_of_an_epoch(self):
+        def run(until=None):
+            model = scaled()
+            opt = self.wrap(model, adamw(model))
+            for _, batches in opt.epochs(torch.zeros(6), 1, seed=0):
+                for _ in batches:
+                    if opt.version == until:
+                        return opt.close()
+                    opt.zero_grad(set_to_none=True)
+                    loss_of(model, *opt.unit).backward()
+                    opt.step()
+                decay(model, 0)
+            return weights(model)
+
+        calm = run()
+        self.new_job()
+        run(until=6)
+        self.assertEqual(run(), calm)
+
+    def test_one_value_through_data_between_full_comparisons(self):
+        def one_value(model, version):  # which is not among the samples
+            if version == 5:
+                model.rare.weight.data[0, 1] += 0.01
+
+        self.check(after=one_value, rule="external")
+
+    def test_a_decay_as_small_as_rounding_errors(self):
+        self.refused("rare.weight", after=lambda model, _: model.rare.weight.data.mul_(1 - 1e-6))
+
+    def test_a_write_that_torch_does_not_count(self):
+        def through_numpy(model, _):
+            model.rare.weight.detach().numpy()[0, 1] += 0.01
+
+        self.refused("torch does not count", after=through_numpy, rule="external")
+
+    def test_the_last_write_is_not_left_out(self):
+        file = self.cluster.path("written.safetensors")
+        self.train(after=decay)
+        self.assertRaisesRegex(tributary.Refused, "after the last step: save", tributary.export, file, self.job, nats=self.cluster.nats)
+        self.assertEqual(tributary.export(file, self.job, nats=self.cluster.nats, allow="last-write"), STEPS)
+        self.assertRaisesRegex(tributary.Refused, "repeat the write after the loop", self.train, after=decay)
+
+    def test_data_acts_as_before_under_compile(self):
+        if not hasattr(torch, "compile") or torch.__version__ < "2.4":
+            self.skipTest("NOT RUN: this torch cannot compile")
+        model = scaled()
+        self.wrap(model, adamw(model))
+        self.assertEqual(torch.compile(lambda: model.scale.data * 2, backend="eager", fullgraph=True)().item(), 1)
+
+
+class Edits(Loops):
+    def test_masks_and_fixed_factors_commute_with_the_mean(self):
+        def edit(model, _):
+            model.layers[0].weight.grad.mul_(0.25)
+            model.layers[1].weight.grad[:, ::2] = 0
+            model.layers[1].bias.grad.data.div_(3)
+
+        self.check(edit)
+
+    def test_others_are_refused(self):
+        def late(grad, step):
+            if step > 8:
+                grad.clamp_(max=grad.max() / 2)
+
+        def largest(grad, _):
+            grad.mul_(grad.abs() > grad.abs().median())
+
+        for edit in (late, largest, lambda grad, _: grad.div_(grad.norm()), lambda grad, _: grad.add_(0.01), lambda grad, _: grad.sign_()):
+            def before(model, step):
+                model.scale.grad.mul_(1)
+                edit(model.layers[1].weight.grad, step)
+
+            self.refused("changes the gradient of layers.1.weight.*gradient-edit", before)
+        self.new_job()
+        self.train(before, allow="gradient-edit")
+
+
 class Counts(Loops):
     def test_each_tensor_counts_its_updates(self):
         self.check()
@@ -259,6 +344,17 @@ class StateDict(Loops):
         self.train(make=two, rule="external", steps=2)
         self.assertEqual(list(self.state), ["param_groups", "state"])
         self.assertEqual(sorted(self.state["state"]), [i for group in self.state["param_groups"] for i in group["params"]])
+
+    def test_a_new_job_refuses_a_state_without_tensors(self):
+        def loaded(model):
+            optimizer = adamw(model)
+            optimizer.load_state_dict(self.state)
+            return optimizer
+
+        self.train()
+        self.train()
+        self.train(make=loaded)
+        self.refused("would begin without the optimizer's state", make=loaded)
 
     def test_states_of_earlier_releases_load(self):
         self.train(until=2)

@@ -164,7 +164,8 @@ class LikeTorch(Case):
 
     def test_weighted_sums_with_three_ranks_and_accumulation(self):
         model = Net({"mode": "sum"}, lr=0.05)
-        self.compare(model, self.join(model, steps=30, ranks=3), lambda p: torch.optim.Adagrad(p, lr=0.05), batches=2, offsets=True, weights=True)
+        opt = self.join(model, steps=30, ranks=3, allow="outside-optimizer")
+        self.compare(model, opt, lambda p: torch.optim.Adagrad(p, lr=0.05), batches=2, offsets=True, weights=True)
 
     def test_means_with_padding(self):
         model = Net({"mode": "mean"}, rule="sgd", lr=0.5, padding_idx=0)
@@ -195,9 +196,8 @@ class LikeTorch(Case):
             wrapped(Net(lr=0.5), "x")
         opt = wrapped(model := Net(), "sparse-adam-alone")
         opt.param_groups[1]["lr"] /= 2
-        with self.assertLogs("tributary") as logs:
+        with self.refused("not the rate of its SparseAdam", tributary.Refused):
             plain_step(model, opt, *opt.unit)
-        self.assertIn("not the rate of its SparseAdam", logs.output[0])
 
     def test_one_cycle_peaks_at_the_tables_rate(self):
         def one_cycle(o, peak):
@@ -235,8 +235,7 @@ class Loops(Case):
             opt.param_groups[0]["lr"] = 0.1 * step
             plain_step(model, opt, rank, step)
 
-        for step, options, text in ((penalizes, {}, "a penalty over them misses it"), (freezes, {"expire": 9}, "expire=9 still deletes"),
-                                    (speeds_up, {}, "trains above its own lr")):
+        for step, options, text in ((penalizes, {}, "a penalty over them misses it"), (speeds_up, {}, "trains above its own lr")):
             model = Net(**options)
             opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), step.__name__.replace("_", "-"), steps=4, settings={"shards": 2})
             self.addCleanup(opt.close)
@@ -244,6 +243,12 @@ class Loops(Case):
                 while not opt.ended:
                     step(model, opt, *opt.unit)
             self.assertEqual(sum("table 'user'" in line and text in line for line in logs.output), 1, logs.output)
+        with self.refused("expire=9 still deletes", tributary.Refused):
+            self.train(freezes, Net(expire=9))
+        model = Net()
+        groups = [{"params": model.top.parameters()}, {"params": [*model.user.parameters(), *model.more.parameters()], "lr": 1}]
+        with self.refused("ignores the settings of its parameter group", tributary.Refused):
+            tributary.wrap(model, torch.optim.SGD(groups, lr=0.1), "own-group", steps=4)
         torch.testing.assert_close(map_tensors(exported("penalizes"))["user.rows"], map_tensors(exported(self.train()[1].job))["user.rows"])
 
     def test_habits_change_no_bit(self):
@@ -395,6 +400,7 @@ class AfterTheJob(Case):
         with self.assertLogs("tributary"):
             tributary.wrap(restarted, torch.optim.SGD(restarted.parameters(), lr=0.1), "ended", steps=3)
         whole.load_state_dict(tensors)
+        self.assertRaisesRegex(RuntimeError, "Missing key.*user.rows", whole.load_state_dict, dense)
         with self.assertLogs("tributary") as logs:
             parts.load_state_dict(dense)
         self.assertIn("has no rows for table 'user', which stays empty", logs.output[0])
@@ -446,14 +452,11 @@ class AfterTheJob(Case):
         for _ in range(2):
             plain_step(model, opt, *opt.unit)
         want = model.eval().user(IDS)
-        with self.assertLogs("tributary") as logs:
-            opt.close()
-            self.assertTrue(torch.equal(model.user(IDS), want))
-        self.assertNotIn("newer rows", "".join(logs.output))
-        with self.assertLogs("tributary") as logs:
-            longer, _ = self.train(job="left", steps=9)
-            self.assertTrue(torch.equal(model.user(IDS), longer.eval().user(IDS)))
-        self.assertIn("reads newer rows than its other layers", logs.output[-1])
+        opt.close()
+        self.assertTrue(torch.equal(model.user(IDS), want))
+        self.train(job="left", steps=9)
+        with self.refused("its rows no longer fit this model's layers of step 2", tributary.TributaryError):
+            model.user(IDS)
 
     def test_unsorted_rows_and_traces(self):
         rows, order = torch.arange(10.0).view(5, 2), torch.tensor([3, 1, 4, 2])

@@ -158,7 +158,7 @@ class Epochs(Jobs):
                     by_step and by_step.step()
                 by_epoch.step(*[loss_of(model, data.tensors[0]).item()][:kind == "plateau"])
 
-        for kind, ranks, restarts in (("epoch", 1, (1, 3, 7)), ("both", 2, (1, 2, 6)), ("plateau", 2, (7, 10))):
+        for kind, ranks, restarts in (("epoch", 1, (1, 3, 7)), ("both", 2, (1, 2, 6)), ("plateau", 2, (6, 7, 10))):
             with self.subTest(kind), warnings() as lines:
                 plain, models = network(), []
                 train(torch.optim.SGD(plain.parameters(), lr=0.05, momentum=0.5), plain, enumerate([torch.utils.data.DataLoader(data, 8)] * 4), kind)
@@ -171,7 +171,8 @@ class Epochs(Jobs):
                     models.append(flat(model))
                 torch.testing.assert_close(models[0], flat(plain))
                 self.assertTrue(torch.equal(*models))
-                self.assert_warned(lines, *(f"code after the batches of epoch {step // 3 - 1}" for step in restarts if step % 3 == 0))
+                unrepeated = [step for step in restarts if step % 3 == 0 and kind != "plateau"]
+                self.assert_warned(lines, *(f"code after the batches of epoch {step // 3 - 1}" for step in unrepeated))
 
     def test_taking_the_lead(self):
         """The leading process leaves instead of validating. The other one validates."""

@@ -15,6 +15,7 @@ import pathlib
 import random
 import sys
 import tempfile
+import threading
 import types
 import unittest
 from unittest import mock
@@ -28,8 +29,9 @@ from cluster import HANG_SECONDS, Cluster, long, progress_in_log, until
 from evaluating import BATCHES, Network, append, arguments, comparing_first, digest, examples, lines, loader, meet, metrics_in
 from tensor_kinds import KINDS, Adapted
 from test_creds import SecureCluster
+from tributary._base import reach
 from tributary._checks.training import evaluation_waits
-from tributary._evaluation import board, caller, effects, inputs, reach, results, sharing
+from tributary._evaluation import board, caller, effects, inputs, results, sharing
 
 needs_transformers = unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
 needs_lightning = unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")
@@ -224,6 +226,30 @@ class OwnLoop(SameBits, Forked):
                 self.assertIn(reason, logs.output[0])
             self.assertEqual(opt.map(abs, [-1, -2], model=torch.jit.script(torch.nn.BatchNorm1d(2))), [1, 2])
             self.assertEqual(opt.map(lambda i: opt._divider._board._end() or i, range(3)), [0, 1, 2])
+
+        self.fork(1, script)
+
+    def test_the_change_of_another_thread_is_kept(self):
+        def script(_, **options):
+            def watch():
+                runs.set()
+                asked.wait()
+                seen.append("of the thread")
+                answered.set()
+
+            def count(batch):
+                if batch == 3:
+                    asked.set()
+                    answered.wait()
+                return len(seen)
+
+            opt, seen = finished(Network(), **options), []
+            runs, asked, answered = (threading.Event() for _ in range(3))
+            thread = threading.Thread(target=watch)
+            thread.start()
+            runs.wait()
+            self.assertEqual((opt.map(count, range(5)), seen), ([0, 0, 0, 1, 1], ["of the thread"]))
+            thread.join()
 
         self.fork(1, script)
 

@@ -252,8 +252,9 @@ class External(WithFaults):
             opt.close()
         self.assertEqual(evaluated[1], evaluated[2])
         self.assertEqual(evaluated[3], weights(twin))
-        self.wrap(model, Averaged(model.parameters())).eval()
-        self.assertTrue(self.said("opt.eval() lacks the optimizer's state"))
+        self.assertRaisesRegex(tributary.Refused, "lacks the optimizer's state", self.wrap(model, Averaged(model.parameters())).eval)
+        with self.assertRaisesRegex(tributary.Refused, "has the weights for training"):
+            tributary.export(self.cluster.path("trained.safetensors"), self.job, nats=self.cluster.nats)
 
     def test_state_dict(self):
         model = Layers()

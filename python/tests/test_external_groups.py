@@ -10,8 +10,9 @@ from torch.nn.parallel import DistributedDataParallel
 
 import tributary
 from cluster import long
-from groups import Groups
+from groups import Groups, in_group
 from own_optimizers import LARS, Layers, all_five, set_rates, train, weights
+from test_around_step import STEPS as PLAIN_STEPS, adamw, clamp, loss_of, plain, scaled
 from tributary._wrap.updates import Updates
 
 STEPS = 10
@@ -150,3 +151,17 @@ class WithClaims(Groups):
         for job, make, phase in ("same", all_five, 0), ("divided", divided, 1):
             processes = self.start(2, self.train_beside, job, make, phase) + self.start(2, self.train_beside, job, make, phase)
             self.assertEqual(self.finish(processes, None), self.finish(self.start(2, train_ddp, make)), job)
+
+
+class Writes(Groups):
+    @in_group(2)
+    def test_the_first_step_has_no_write_for_any_rank(self):
+        model = scaled()
+        opt = tributary.wrap(model, adamw(model), "group", steps=PLAIN_STEPS, ranks=2, group=dist.group.WORLD, nats=self.nats)
+        while not opt.ended:
+            rank, step = opt.unit
+            opt.zero_grad(set_to_none=True)
+            loss_of(model, rank, step).backward()
+            opt.step()
+            clamp(model, step)
+        torch.testing.assert_close(weights(model), weights(plain(after=clamp)[0]), atol=2e-6, rtol=0)

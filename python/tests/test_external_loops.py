@@ -154,8 +154,8 @@ class Loops(WithFaults):
         self.assertEqual(run(lambda state: state["sum"].add_(1))["sum"], STEPS)
         self.assertEqual(self.said("store="), [])
         self.new_job()
-        run(lambda state: state.update(count=state["count"] + 1), until=3)
-        self.assertEqual(len(self.said("a step hook changes the dictionary in store=")), 1, self.warnings)
+        with self.assertRaisesRegex(tributary.Refused, "a step hook changes the dictionary in store="):
+            run(lambda state: state.update(count=state["count"] + 1), until=3)
 
     def test_restart_between_the_phases_waits_for_the_loop(self):
         """A hook that the script adds after wrap must see the update, and may need the result of wrap."""

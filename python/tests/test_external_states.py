@@ -51,7 +51,7 @@ def zero(params):
 
 
 class States(Groups):
-    def train(self, job, make=Signs, until=None, form="alone", fault=None, settings=None):
+    def train(self, job, make=Signs, until=None, form="alone", fault=None, settings=None, allow=None):
         """Returns the weights or the error, and the warnings. `fault` has the streams that get a value at step 2."""
         def spoil(*_):
             if fault and opt.version == 2 and stream in fault[0]:
@@ -66,7 +66,7 @@ class States(Groups):
         opt = None
         with warnings_logged() as lines:
             try:
-                opt = tributary.wrap(called, make(model.parameters()), job, steps=12, ranks=ranks, rule="external", nats=self.nats,
+                opt = tributary.wrap(called, make(model.parameters()), job, steps=12, ranks=ranks, rule="external", nats=self.nats, allow=allow,
                                      group=dist.group.WORLD if form == "group" else None,
                                      settings={"workers": ranks, "checkpoint": {"every": 3}, **(settings or {})})
                 opt.register_step_post_hook(spoil)
@@ -89,12 +89,12 @@ class States(Groups):
         return self.finish(self.start(2, lambda: self.train(job, *args, **options)))
 
     def check_divided(self, job, make, until):
-        for _, lines in self.both(job, make, until):
-            self.assertEqual(["divides its state" in line for line in lines], [True], lines)
+        self.assertRegex(str(self.both(job + "-refused", make, until)), "Refused: .* divides its state")
+        self.both(job, make, until, allow="divided-state")
         for error, _ in self.both(job, make):
             self.assertRegex(error, "Invalid: .* cannot be continued, because the optimizer divides")
         self.both(job + "-ddp", make, until, form="ddp")
-        calm = self.both(job + "-calm", make)[0][0]
+        calm = self.both(job + "-calm", make, allow="divided-state")[0][0]
         self.assertEqual(self.both(job + "-ddp", make, form="ddp"), [(calm, [])] * 2)
 
     def test_divided_state_is_refused_at_a_restart_and_kept_under_ddp(self):

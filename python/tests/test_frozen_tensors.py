@@ -94,11 +94,24 @@ class FrozenTensors(unittest.TestCase):
         model.base.register_buffer("scale", torch.rand(8))
         model.adapter.register_buffer("of_stored_jobs", torch.ones(2).to(torch.float8_e5m2))
         self.assertEqual(set(tensors_of(model)[3]), {"base.weight"})
-        with self.wrap(model) as opt, self.assertLogs("tributary") as logs:
+        with self.wrap(model) as opt, self.assertRaisesRegex(tributary.Refused, "does not store what the loop writes to the buffer base.weight"):
             self.assertEqual(set(opt.session.gradient(0)), {"adapter.weight", "adapter.bias", "adapter.of_stored_jobs"})
             model.base.weight.copy_(X)
             descend(model, opt, opt.loader(X, 2, seed=0))
-        self.assertIn("does not store what the loop writes to the buffer base.weight", "".join(logs.output))
+
+    def test_frozen_parameter_that_the_loop_changes(self):
+        def train(change, **options):
+            model = torch.nn.Sequential(torch.nn.Linear(8, 8).requires_grad_(False))
+            model.adapter = torch.nn.Linear(8, 1)
+            with self.wrap(model, **options) as opt:
+                for x in opt.loader(X, 2, seed=0):
+                    change(model[0].weight)
+                    model(x).sum().backward()
+                    opt.step()
+
+        self.assertRaisesRegex(tributary.Refused, "changes 0.weight, .* store=", train, lambda w: w.mul_(0.99))
+        train(lambda w: w.mul_(0.99), allow="frozen-changes")
+        train(lambda w: w.add_(0.1).sub_(0.1))
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ from tributary._checks.training.loop_checks import EVENTS
 JOBS = (f"guard-{i}" for i in itertools.count())
 # The checks look at tensors and code through these functions, and the training does not.
 LOOKS = (
-    "_checks.samples.sample", "_checks.training.changes.sample", "_checks.training.changes.differs", "_checks.training.gradient_check._norm",
+    "_checks.samples.sample", "_checks.training.changes.sample", "_checks.training.changes.differs", "_checks.training.gradient_edits.sample",
     "_checks.training.integers._writes", "_checks.training.integers._is_wide_integer", "_checks.optimizers.own_code._package",
     "_checks.optimizers.state_edits._versions", "_checks.world.script.WorldLines", "_checks.world.loader_lengths.outer_reader",
     "_checks.federated.examiner.Variables", "_checks.federated.frozen.checksum_of_whole", "_federated.shared_models.checksum_of_whole",

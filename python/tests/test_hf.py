@@ -140,16 +140,17 @@ class HuggingFace(unittest.TestCase):
         self.assertLess(distance(joined.model, plain.model), 1e-5)
 
     def test_schedule_free_optimizer_after_the_end(self):
-        def trainer(job):
+        def trainer(job, allow=None):
             model = llama.llama()
             args = llama.arguments(self.dir / job, max_steps=4, save_steps=2)
-            return Trainer(model, args, train_dataset=llama.examples(), data_collator=llama.collate, job=job,
+            return Trainer(model, args, train_dataset=llama.examples(), data_collator=llama.collate, job=job, job_options={"allow": allow},
                            optimizers=(Averaged(model.parameters()), None))
 
         trainer("source").train()
         checkpoint = str(self.dir / "source" / "checkpoint-2")
-        first, late = trainer(self.job), trainer(self.job)
+        first, late = trainer(self.job), trainer(self.job, "training-weights")
         first.train(resume_from_checkpoint=checkpoint)
+        self.assertRaisesRegex(tributary.Refused, "weights for training", trainer(self.job).train, checkpoint)
         with self.assertLogs("tributary", "WARNING") as logs:
             late.train(resume_from_checkpoint=checkpoint)
         self.assertIn("the model keeps the weights for training", "".join(logs.output))
@@ -179,7 +180,7 @@ class HuggingFace(unittest.TestCase):
                 for p in model.parameters() if state.global_step == 2 else ():
                     p.grad.mul_(0.5)
 
-        options = {"rule": "external", "overlap": True, "settings": {"chunk": 256}}
+        options = {"rule": "external", "overlap": True, "settings": {"chunk": 256}, "allow": "gradient-edit"}
         for job, callbacks in (("own-early", []), ("own-changed", [Halves()])):
             with mock.patch.object(tributary.Session, "_push_prefix", autospec=True, side_effect=tributary.Session._push_prefix) as sent:
                 self.trainer({"max_steps": 4}, job=job, callbacks=callbacks, job_options=options).train()
@@ -305,9 +306,25 @@ class HuggingFace(unittest.TestCase):
 
         with self.assertRaises(MemoryError):
             self.trainer({"max_steps": 2}, callbacks=self.crash_at(1)).train()
-        with self.assertLogs("tributary") as logs:
-            self.assertEqual(self.trainer({"max_steps": 2}, callbacks=[Needs()]).train().global_step, 2)
-        self.assertIn("cannot repeat on_step_end of step 1", "".join(logs.output))
+        with self.assertRaisesRegex(tributary.Refused, "cannot repeat on_step_end of step 1"):
+            self.trainer({"max_steps": 2}, callbacks=[Needs()]).train()
+        self.assertEqual(self.trainer({"max_steps": 2}, callbacks=[Needs()], job_options={"allow": "step-end"}).train().global_step, 2)
+
+    def test_a_write_after_the_step_survives_a_restart(self):
+        class Clamps(transformers.TrainerCallback):
+            def on_step_end(self, *_, model, **__):
+                model.lm_head.weight.data.clamp_(-0.02, 0.02)
+
+        def trainer(job, *more):
+            return self.trainer({"max_steps": 3}, job=job, callbacks=[Clamps(), *more])
+
+        calm = trainer(f"{self.job}-calm")
+        calm.train()
+        with self.assertRaises(MemoryError):
+            trainer(self.job, *self.crash_at(1)).train()
+        restarted = trainer(self.job)
+        restarted.train()
+        self.assertEqual(distance(restarted.model, calm.model), 0)
 
     def test_a_repeated_step_that_lacks_room_fails(self):
         class Fails(transformers.TrainerCallback):

@@ -146,6 +146,21 @@ class Lightning(Launch):
             self.assert_close(fit(Clipping(), "clips"), fit(lit.Module(), "declared", gradient_clip_val=0.01))
         self.assertEqual([line for line in lines if "gradient" in line], [])
 
+    def test_a_write_to_the_weights_comes_before_a_batch(self):
+        def clamp(module, *_):
+            for p in module.parameters():
+                p.data.clamp_(-0.2, 0.2)
+
+        after, before = (type("Clamps", (lit.Module,), {hook: clamp}) for hook in ("on_train_batch_end", "on_train_batch_start"))
+        with self.assertRaisesRegex(tributary.Refused, "make it in on_train_batch_start"):
+            self.fit(after(), "clamps-after", max_epochs=1)
+        twin, module = before(8), before()
+        self.fit(twin, None, max_epochs=1)
+        with self.assertRaises(MemoryError):
+            self.fit(before(at=crash_at(2)), "clamps-before", max_epochs=1)
+        self.fit(module, "clamps-before", max_epochs=1)
+        self.assert_close(module, twin)
+
     def test_the_job_gets_the_loss_under_a_scaler(self):
         plugin = lit.pl.plugins.MixedPrecision("16-mixed", "cpu", torch.amp.GradScaler("cpu", init_scale=64.0))
         trainer = lit.trainer(self.dir / "scaled", max_epochs=1, gradient_clip_val=None, plugins=[plugin])
@@ -305,9 +320,12 @@ class Lightning(Launch):
             opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), f"world-{next(jobs)}", steps=3, ranks=ranks)
             self.addCleanup(opt.close)
             with logged() as lines:
-                before(framework, opt)
-                tributary.lead(opt, framework, self.dir)
-                after(framework, opt)
+                try:
+                    before(framework, opt)
+                    tributary.lead(opt, framework, self.dir)
+                    after(framework, opt)
+                except tributary.Refused as refusal:
+                    lines.append(str(refusal))
             return re.findall(r"\w+ is 1|prepared scheduler", "".join(lines))
 
         def schedule(accelerator, opt):

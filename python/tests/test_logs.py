@@ -96,9 +96,12 @@ class Logs(Jobs):
         self.assertEqual((set(self.log()), self.log().count("started")), ({"started", *map(str, range(STEPS))}, 2))
 
     def test_trackers_that_the_script_skips(self):
-        early, late = self.take_over(lambda: self.accelerated(guarded=True))
-        self.assertRegex(early, r"would end if it took the lead: .*init_trackers\(\) in every process")
-        self.assertIn("takes the lead without trackers", late)
+        def follow():
+            with mock.patch.object(tributary.Optimizer, "leads", False), mock.patch(f"{__name__}.maybe_die"):
+                self.accelerated(guarded=True)
+
+        with mock.patch.object(self, "options", {"ranks": 1}):
+            self.assertRaisesRegex(tributary.Refused, r"would end if it took the lead: .*init_trackers\(\) in every process", follow)
 
     def test_log_level_and_bars_follow_the_lead(self):
         own = logging.getLogger("script")

@@ -89,12 +89,11 @@ class Models(unittest.TestCase):
         data, model = problem()
         opt = self.optimizer(model, "scheduler", steps=4)
         schedule = torch.optim.lr_scheduler.StepLR(opt, 1)
-        with self.assertLogs("tributary", logging.WARNING) as logs:
+        with self.assertRaisesRegex(tributary.Refused, "a scheduler of torch would change nothing"):
             for x, y in opt.loader(data, batch_size=16, seed=0):
                 loss_of(model, x, y).backward()
                 opt.step()
                 schedule.step()
-        self.assertEqual(sum("a scheduler of torch changes nothing" in m for m in logs.output), 1)
 
     def test_accumulates(self):
         """Several batches before a step are different ones, and the same ones again."""
@@ -222,7 +221,8 @@ class Models(unittest.TestCase):
             for i, number in enumerate(opt.loader(Numbers, seed=0)):
                 if i == part * 2:
                     break
-                seen.append(number)
+                if not opt._due.rehearses:  # This module has code that writes to weights.
+                    seen.append(number)
                 sum(p.sum() for p in model.parameters()).backward()
                 opt.step()
             opt.close()

@@ -98,7 +98,7 @@ class Native(unittest.TestCase):
     def test_external_undoes_a_write_that_torch_does_not_count(self):
         def result(change):
             def write(step):
-                model[0].weight.data[3, 5] += change * (step == 2)
+                model[0].weight.detach().data[3, 5] += change * (step == 3)
 
             model = network()
             return train(model, self.wrap(model, "native", ranks=1, rule="external"), before_step=write)

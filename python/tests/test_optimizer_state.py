@@ -8,6 +8,7 @@ import unittest
 
 from torch import optim
 
+import tributary
 from own_optimizers import Layers, Lookahead, train, weights
 from test_external import WithFaults, expected, nothing
 from test_external_loops import assert_same
@@ -45,7 +46,11 @@ class OptimizerState(WithFaults):
         model = Layers()
         optimizers = adam(model)
         opt = self.wrap(model, optimizers, steps=3, **options)
-        train(model, [], opt, before_step=lambda _, step: step and action(opt if on_result else optimizers[0]))
+        try:
+            train(model, [], opt, before_step=lambda _, step: step and action(opt if on_result else optimizers[0]))
+        except tributary.Refused as refusal:
+            opt.close()
+            return [str(refusal)]
         opt.close()
         return list(self.warnings)
 

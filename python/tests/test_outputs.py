@@ -1,5 +1,6 @@
 """After failures, the files and figures of a Trainer and of Lightning are those of a calm run."""
 
+import contextlib
 import gc
 import importlib.util
 import json
@@ -18,6 +19,7 @@ from unittest import mock
 import torch
 
 import disturbed
+import tributary
 from cluster import Cluster, long, until
 from test_run import Launch
 from tributary._frameworks.job_state import JobState, SmallStates
@@ -46,7 +48,7 @@ class SameOutputs:
             type(self).calm = self.outputs("calm")
         self.assertEqual((self.calm["step"], self.calm["best"]), (18, 9))
 
-    def fork(self, count, *faults, job=None, folder=".", env={}, killed=0, **options):
+    def fork(self, count, *faults, job=None, folder=".", env={}, killed=0, refused=False, **options):
         """Runs the script in some processes, and returns their warnings."""
         job, folder = job or self.job, self.dir / folder
         folder.mkdir(exist_ok=True)
@@ -61,7 +63,8 @@ class SameOutputs:
             logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
             logging.getLogger("tributary").addHandler(logging.FileHandler("log"))
             settings = {**disturbed.SETTINGS, "workers": 1 if "WORLD_SIZE" in env else count}
-            getattr(disturbed, self.script_name)(faults, job, nats=self.cluster.nats, settings=settings, **options)
+            with self.assertRaisesRegex(tributary.Refused, "missing-best") if refused else contextlib.nullcontext():
+                getattr(disturbed, self.script_name)(faults, job, nats=self.cluster.nats, settings=settings, **options)
 
         def have_ended():
             return all(p.exitcode is not None for p in processes) or any(p.exitcode == 1 for p in processes)
@@ -92,10 +95,16 @@ class SameOutputs:
         self.fork(2, "rollback", "evaluation", "last save")
         self.assert_calm(self.fork(1, env={"TRIBUTARY_RUN_LAST_SAVE": self.job}))
 
+    def test_the_last_weights_do_not_replace_the_best(self):
+        self.fork(1, "after the best", folder="lost")
+        shutil.rmtree(self.dir / "lost")
+        self.fork(1, folder="other", refused=True)
+
     def test_best_checkpoint_on_a_lost_disk(self):
         self.fork(1, "after the best", folder="lost")
         shutil.rmtree(self.dir / "lost")
-        self.assertRegex(self.fork(1, folder="other"), r"best checkpoint, of step 9, was saved on \S+ as \S+/lost/out/.* the last weights")
+        self.assertRegex(self.fork(1, folder="other", allow="missing-best"),
+                         r"best checkpoint, of step 9, was saved on \S+ as \S+/lost/out/.* the last weights")
         outputs = self.outputs("other")
         last, = (weights for name, (weights, *_) in self.calm["files"].items() if "18" in name and "epoch" not in name)
         self.assertEqual((outputs["step"], outputs["weights"]), (18, last))

@@ -54,7 +54,13 @@ class QuantizedBase(unittest.TestCase):
         cls.addClassCleanup(cls.cluster.close)
 
     def train(self, model, job=None, steps=2, before_step=lambda: None, **options):
-        """Returns the job's name, the names of the tensors that travel, and the warnings about buffers."""
+        """Returns the job's name, the names of the tensors that travel, and the warnings or the refusal about buffers."""
+        try:
+            return self._train(model, job, steps, before_step, **options)
+        except tributary.Refused as refusal:
+            return job, set(), str(refusal)
+
+    def _train(self, model, job, steps, before_step, **options):
         adam = torch.optim.AdamW(model.adapter.parameters())
         with self.assertLogs("tributary", "WARNING") as logs:
             logging.getLogger("tributary").warning("")  # assertLogs needs one record.
@@ -116,7 +122,7 @@ class QuantizedBase(unittest.TestCase):
         ):
             model = Adapted(rows=1000)
             warnings = self.train(model, before_step=lambda: change(model.base))[2]
-            self.assertRegex(warnings, r"^job '\S+': the loop changes the buffer base.* store= to a new job$" if warns else "^$")
+            self.assertRegex(warnings, r"^job '\S+': the loop changes the buffer base.* store= to a new job; if" if warns else "^$")
         model = Adapted(bound=100)
         job, _, warnings = self.train(model, before_step=lambda: model.base.codes.add_(1), store=model.base)
         self.assertEqual((self.export(job)["base.codes"].tolist(), warnings), ((Adapted(bound=100).base.codes + 2).tolist(), ""))
@@ -157,26 +163,31 @@ class QuantizedBase(unittest.TestCase):
         tributary.load(self.train(Adapted())[0], loaded, nats=self.cluster.nats)
         self.assertEqual(loaded.base.codes.tolist(), Adapted().base.codes.tolist())
 
-    def test_learner_warns_of_integers_that_are_or_become_too_large(self):
+    def test_learner_refuses_integers_that_are_or_become_too_large(self):
         for bound, name in (2**31, "codes"), (100, "key"):
             model = Adapted(bound=bound)
             inner = torch.optim.SGD(model.parameters(), lr=0.01)
-            with self.assertLogs("tributary", "WARNING") as logs:
+            with self.assertRaisesRegex(tributary.Refused, f"keeps the buffer base.{name} in float32"):
                 learner = tributary.DiLoCo(model, inner, next(NAMES), every=2, fragments=1, overlap=0, steps=2, ranks=1, nats=self.cluster.nats)
                 while not learner.ended:
                     model(torch.ones(9)).mean().backward()
                     model.base.key.fill_(2**24 + 1)
                     inner.step()
-            self.assertEqual("".join(logs.output).count(f"keeps the buffer base.{name} in float32"), 1)
+        learner.close()
 
-    def test_clients_and_nodes_warn_and_keep_given_integers(self):
+    def test_clients_and_nodes_refuse_and_keep_given_integers(self):
         def make_client(seed):
             return tributary.TorchClient(Adapted(seed), lambda model, config: {"examples": 1})
 
+        def allowing(seed):
+            client = make_client(seed)
+            client.allow = ["large-integers"]
+            return client
+
         for job in {"federated": {"clients": 2, "rounds": 1}}, {"decentralized": {"rule": "atc", "nodes": 3, "rounds": 1}}:
-            with self.assertLogs("tributary", "WARNING") as logs:
+            with self.assertRaisesRegex(tributary.Invalid, r"base.codes from \S+ has integers that float32 cannot hold.*client.allow"):
                 tributary.simulate(make_client, dir=self.cluster.path(next(NAMES)), **job)
-            self.assertRegex("".join(logs.output), r"base.codes from \S+ has integers that float32 cannot hold")
+            tributary.simulate(allowing, dir=self.cluster.path(next(NAMES)), **job)
         client = make_client(1)
         client.set_parameters(make_client(0).get_parameters())
         self.assert_same(client.model, Adapted(0))
@@ -216,10 +227,10 @@ class GroupsAndFrameworks(Groups):
         self.assert_equal(loaded, plain)
 
     @in_group(2)
-    def test_fully_shard_loads_the_exact_base_and_warns_of_another(self):
-        with self.assertLogs("tributary", "WARNING") as logs:
-            self.run_job(shard(with_base(llama(), torch.distributed.get_rank())), "sharded")
-        self.assertIn("different values in the buffer base.", "".join(logs.output))
+    def test_fully_shard_loads_the_exact_base_and_refuses_another(self):
+        with self.assertRaisesRegex(tributary.Refused, "different values in the buffer base."):
+            self.run_job(shard(with_base(llama(), torch.distributed.get_rank())), "differs")
+        self.run_job(shard(with_base(llama(), torch.distributed.get_rank())), "sharded", allow="other-weights")
         loaded = shard(with_base(llama(), 5))
         tributary.load("sharded", loaded, nats=self.nats)
         self.assert_equal(loaded.base, Adapted().base)
@@ -243,9 +254,8 @@ class GroupsAndFrameworks(Groups):
 
         self.assert_packing_changes_nothing("trainer", llama, fit)
         model = with_base(llama())
-        with self.assertLogs("tributary", "WARNING") as logs:
+        with self.assertRaisesRegex(tributary.Refused, "keeps the buffer base.codes in float32"):
             fit(model, "trainer-stores", {}, store=model.base)
-        self.assertIn("keeps the buffer base.codes in float32", "".join(logs.output))
 
     @long
     @unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "NOT RUN: pytorch_lightning is not installed")

@@ -165,7 +165,13 @@ class Outsiders(Jobs):
 
     def test_second_optimizer(self):
         for job, step in ("early", lambda opt, kept, _: kept.step()), ("late", lambda opt, kept, _: opt.version > 5 and kept.step()):
-            self.assert_warned(self.hears(job, step), "Adagrad trains parameters outside of the job")
+            self.assertRaisesRegex(tributary.Refused, "Adagrad trains parameters outside of the job", self.hears, job, step)
+
+    def test_a_baseline_only_gets_a_warning(self):
+        baseline = network()
+        sgd = torch.optim.SGD(baseline.parameters(), lr=0.01)
+        lines = self.hears("baseline", lambda *_: self.turn(sgd, baseline, numbered(4)[:][0]))
+        self.assert_warned(lines, "SGD trains parameters outside of the job")
 
     def test_second_optimizer_within_a_closure(self):
         def closure():
@@ -176,10 +182,9 @@ class Outsiders(Jobs):
         model, head = network(), torch.nn.Linear(1, 1)
         opt = self.wrap(model, steps=4, ranks=2)
         second = torch.optim.Adagrad(head.parameters(), lr=0.1)
-        with warnings() as lines:
+        with self.assertRaisesRegex(tributary.Refused, "Adagrad trains parameters outside of the job"):
             for x, _ in opt.loader(numbered(32), 4, seed=0):
                 opt.step(closure)
-        self.assert_warned(lines, "Adagrad trains parameters outside of the job")
 
     def test_advice_works(self):
         model, head = network(), torch.nn.Linear(1, 1)
@@ -291,7 +296,7 @@ class Frameworks(Jobs):
             self.accelerator.prepare(torch.optim.lr_scheduler.StepLR(self.accelerator.prepare(opt).optimizer, 3))
 
         for i, (use, text) in enumerate([(lambda _: self.accelerator.num_processes, "num_processes is 1"),
-                                         (lambda _: self.fabric.world_size, "world_size is 1"), (scheduler, "prepared scheduler")]):
+                                         (lambda _: self.fabric.world_size, "world_size is 1")]):
             for ranks in 1, 2:
                 with self.wrap_block(f"{i}-{ranks}", ranks) as (opt, lines):
                     use(opt)
@@ -301,6 +306,14 @@ class Frameworks(Jobs):
             with self.wrap_block(f"{i}-early", 2) as (opt, lines):
                 pass
             self.assert_warned(lines, text)
+        with self.wrap_block("alone", 1) as (opt, _):
+            scheduler(opt)
+        with self.wrap_block("sized", 2) as (opt, lines):
+            self.assertEqual(self.accelerator.num_processes, 1)
+            scheduler(opt)
+        self.assert_warned(lines, "num_processes is 1", "prepared scheduler")
+        with self.wrap_block("unsized", 2) as (opt, _):
+            self.assertRaisesRegex(tributary.Refused, "prepared scheduler", scheduler, opt)
 
     @contextlib.contextmanager
     def wrap_block(self, job, ranks):

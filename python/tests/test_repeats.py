@@ -1,5 +1,6 @@
 """Under `tributary run`, a restart that changes the data or the untrained tensors gets one warning."""
 
+import importlib.util
 import itertools
 import os
 import random
@@ -110,8 +111,17 @@ class UnderTheLauncher(WithJobs):
         self.train(Counted, steps=5)
         self.assertEqual(self.said("state_dict()"), [])
         self.new_job()
-        self.train(lambda *_: Files(int))
-        self.assertEqual(len(self.said("state_dict() was the same before steps 1 and 2")), 1, self.warnings)
+        with self.assertRaisesRegex(tributary.Refused, "was the same before steps 1 and 2"):
+            self.train(lambda *_: Files(int))
+
+    @unittest.skipUnless(importlib.util.find_spec("datasets"), "NOT RUN: the package datasets is missing")
+    def test_shuffle_buffer(self):
+        import datasets
+
+        def stream(*_):
+            return datasets.Dataset.from_dict({"x": list(range(20))}).to_iterable_dataset().shuffle(seed=0, buffer_size=4)
+
+        self.assertRaisesRegex(tributary.Refused, "lacks the examples in its shuffle buffer", self.train, stream)
 
     def test_data_set_that_differs(self):
         self.train(until=4)
@@ -164,10 +174,10 @@ class UnderTheLauncher(WithJobs):
             self.assertEqual(len(self.said("torch.manual_seed with")), warnings, self.warnings)
         self.assertIn("with rank 0: the digest of non-persistent buffers is", self.said("torch.manual_seed with")[0])
 
-    def test_reset_variables_are_said_once(self):
+    def test_a_resume_is_said_once(self):
         for until in 2, 2, 2, 4, None:
             self.train(until=until)
-        self.assertEqual((len(self.said("resuming at step")), len(self.said("are reset"))), (2, 1), self.warnings)
+        self.assertEqual(len(self.said("resuming at step")), 2, self.warnings)
 
     def test_refusals_of_streams_name_the_function(self):
         stream = torch.utils.data.ChainDataset([])

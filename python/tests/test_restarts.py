@@ -81,9 +81,7 @@ class Store(Loops):
         self.counting("", steps=3)
         (state, weights), versions = self.counting("", steps=6)
         self.assertEqual((state[:2], versions[:4]), ([6, 6], [3, 3, 3, 4]))
-        with warnings() as lines:
-            self.assertEqual(self.counting("", steps=6), (([0, 0, 0, 5], weights), []))
-        self.assertIn("but not its objects", lines[0])
+        self.assertEqual(self.counting("", steps=6), (([6, 5, state[2] - 1, 5], weights), []))  # as in the last step()
         model = network()
         tributary.load("test-extended-and-finished-job", model, nats=self.cluster.nats)
         self.assertEqual(flat(model).tolist(), weights)
@@ -116,6 +114,19 @@ class Store(Loops):
             run("restarted", 6)
             self.assertEqual((run("restarted"), lines), (run("calm"), []))
 
+    def test_plateau_beside_another_scheduler(self):
+        model = network()
+        opt = self.wrap(model, steps=9)
+        plateau, by_step = lr_scheduler.ReduceLROnPlateau(opt), lr_scheduler.ExponentialLR(opt, 0.9)
+        with self.assertRaisesRegex(tributary.Refused, "ReduceLROnPlateau beside another scheduler"):
+            self.train(opt, model, after=by_step.step, epoch_end=lambda: plateau.step(1.0))
+
+    def test_value_that_stops_travelling(self):
+        model, state = network(), {"last": None}
+        opt = self.wrap(model, steps=9, store=state)
+        with self.assertRaisesRegex(tributary.Refused, r"store\['last'\] has a .*unstored-value"):
+            self.train(opt, model, after=lambda: state.update(last=print))
+
     def test_types_survive(self):
         values = dict(pair=(1, None), by_number=collections.Counter([3, 3]), best=math.inf, recent=collections.deque([0.1], 2), seen={1}, raw=b"a",
                       half=torch.ones(2, dtype=torch.bfloat16), count=torch.tensor(2**40 + 1), array=np.eye(2), scalar=np.float32(2), type={(1, 2): []})
@@ -130,9 +141,10 @@ class Store(Loops):
                 self.wrap(network(), store=store)
         model, state = network(), State()
         opt = self.wrap(model, steps=3, ranks=2, store=state)
-        with warnings() as lines:
-            self.train(opt, model, 2, before=lambda: setattr(state, "rank", opt.unit[0]))
-        self.assert_warned(lines, "State in store= differs between the ranks")
+        self.train(opt, model, 2)
+        other = self.wrap(model, "by-rank", steps=3, ranks=2, store=state)
+        with self.assertRaisesRegex(tributary.Refused, "State in store= differs between the ranks"):
+            self.train(other, model, before=lambda: setattr(state, "rank", other.unit[0]))
         with self.assertRaisesRegex(tributary.Invalid, "the same objects"):
             self.wrap(model, steps=3, ranks=2, store=[state, State()])
 
@@ -183,8 +195,8 @@ class Rates(Loops):
                     run(i, until, **options)
                 self.assertEqual(run(i, **options), run(f"calm{i}", **options))
             self.assertEqual(lines, [])
+        with self.assertRaisesRegex(tributary.Refused, "does not step its scheduler"):
             run("unfinished", length=9)  # A restart in a later epoch would have the full rate.
-        self.assert_warned(lines, "does not step its scheduler")
 
     def test_rates_loaded_before_wrap(self):
         """They do not change the job's settings, so its tables keep their rates."""
@@ -239,28 +251,36 @@ def halve(model):
     next(model.parameters()).grad.data.mul_(0.5)
 
 
+def normalize(model):
+    grad = next(model.parameters()).grad
+    grad.data.div_(grad.norm())
+
+
 class Gradients(Loops):
     def hears(self, job, change, scaler=None, model=None, ranks=2):
         """Returns how many lines name a changed gradient in a loop that accumulates two passes."""
         model = model or network()
         opt = self.wrap(model, job, steps=2, ranks=ranks)
         with warnings() as lines:
-            for x, _ in opt.loader(numbered(16), 4, seed=0):
-                opt.zero_grad()
-                for part in x.split(2):
-                    (scaler.scale(loss_of(model, part)) if scaler else loss_of(model, part)).backward()
-                scaler and scaler.unscale_(opt)
-                change(model)
-                (scaler.step(opt), scaler.update()) if scaler else opt.step()
+            try:
+                for x, _ in opt.loader(numbered(16), 4, seed=0):
+                    opt.zero_grad()
+                    for part in x.split(2):
+                        (scaler.scale(loss_of(model, part)) if scaler else loss_of(model, part)).backward()
+                    scaler and scaler.unscale_(opt)
+                    change(model)
+                    (scaler.step(opt), scaler.update()) if scaler else opt.step()
+            except tributary.Refused as refusal:
+                lines.append(str(refusal))
         return sum("changes the gradient" in line for line in lines)
 
     def test_changes(self):
-        self.assertEqual([self.hears(i, change) for i, change in enumerate((flat, clip, halve))], [0, 0, 1])
-        self.assertEqual(self.hears("alone", halve, ranks=1), 0)
+        self.assertEqual([self.hears(i, change) for i, change in enumerate((flat, clip, halve, normalize))], [0, 0, 0, 1])
+        self.assertEqual(self.hears("alone", normalize, ranks=1), 0)
 
     @unittest.skipUnless(hasattr(torch.amp, "GradScaler"), "NOT RUN: this torch has no scaler for the CPU")
     def test_changes_beside_a_scaler(self):
-        self.assertEqual([self.hears(i, change, torch.amp.GradScaler("cpu", 1000.0)) for i, change in enumerate((flat, clip, halve))], [0, 0, 1])
+        self.assertEqual([self.hears(i, change, torch.amp.GradScaler("cpu", 1000.0)) for i, change in enumerate((flat, clip, halve, normalize))], [0, 0, 0, 1])
 
     @unittest.skipUnless(hasattr(torch.amp, "GradScaler"), "NOT RUN: this torch has no scaler for the CPU")
     def test_a_rank_that_is_always_dropped(self):
@@ -288,7 +308,7 @@ class Gradients(Loops):
         if not torch.__version__.startswith("1."):
             from torch.distributed.fsdp import fully_shard
             kinds.append(fully_shard)
-        results.put({tuple(self.hears(f"{i}{change.__name__}", change, model=kind(network())) for change in (id, halve)) for i, kind in enumerate(kinds)})
+        results.put({tuple(self.hears(f"{i}{change.__name__}", change, model=kind(network())) for change in (id, normalize)) for i, kind in enumerate(kinds)})
 
     def test_averaging_in_a_group_is_no_change(self):
         fork = multiprocessing.get_context("fork")

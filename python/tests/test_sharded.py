@@ -321,10 +321,11 @@ class Mistakes(Workers):
         with self.assertRaisesRegex(tributary.TributaryError, "load weights first"):
             descend(model, opt, TOKENS[:2])
         opt.close()
+        dist.fsdp.fully_shard((partly := llama(seed=3)).model.layers[0])
+        self.assertRaisesRegex(tributary.Refused, "embed_tokens.weight is not sharded", self.wrap, partly, "loads", recompute=False)
         with self.assertLogs("tributary", "WARNING") as logs:
-            dist.fsdp.fully_shard((partly := llama(seed=3)).model.layers[0])
-            self.wrap(partly, "loads", recompute=False).close()
-        self.assertIn("embed_tokens.weight is not sharded", logs.output[0])
+            logging.getLogger("tributary").warning("")  # assertLogs needs one record.
+            self.wrap(partly, "loads", recompute=False, allow="unsharded").close()
         self.assertEqual("was made before" in logs.output[-1], dist.get_rank() == 0)
 
     def test_groups_compare_themselves_with_other_workers(self):
@@ -332,8 +333,8 @@ class Mistakes(Workers):
             model = parallel(lora(seed))
             with self.assertLogs("tributary") as logs:
                 logging.getLogger("tributary").info("Not every process warns.")
-                opt = self.wrap(model, job, ranks=2, steps=steps, settings={"workers": workers})
                 try:
+                    opt = self.wrap(model, job, ranks=2, steps=steps, settings={"workers": workers})
                     train(model, opt, opt.loader(TOKENS, size, seed=seed))
                 except (tributary.Refused, tributary.Stopped) as e:
                     logs.output.append(repr(e))
@@ -346,7 +347,7 @@ class Mistakes(Workers):
         self.assertRegex(said, "Refused.*the digest of frozen layers is .* the batch size is .* seed is . here and . there")
         self.finish(self.start(2, work, "later", ddp, 0, 2, 1))
         said = "".join(self.finish(self.start(1, work, "later", shard, 0, 2, 1, 4)))
-        self.assertRegex(said, "a group of 1 processes continues rank 0 from one of 2")
+        self.assertRegex(said, "Refused.*a group of 1 processes would continue rank 0 from one of 2")
 
 
 class Example(Groups):

@@ -257,6 +257,17 @@ class SharedVariables(Case):
         self.assertEqual(self.said(sharing(sgd)), [])
         self.assert_once(self.said(sharing(lambda model: sgd(model, 0.9))), "the variable optimizer.state.*momentum_buffer.* on executor=")
 
+    def test_slots_and_attributes_of_functions(self):
+        class Tally:
+            __slots__ = ("calls",)
+
+        def root():
+            return tally
+
+        tally = Tally()
+        tally.calls, root.calls = 1, 2
+        self.assertLessEqual({"tally.calls", "root.calls"}, {place.path for place in variables.Variables(root, "").found})
+
     def test_counters_and_last_models(self):
         def count(self, config):
             self.epochs = getattr(self, "epochs", 0) + 1

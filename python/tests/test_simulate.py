@@ -148,9 +148,8 @@ class Simulate(InFolder):
         self.assertRegex("\n".join(logs.output), "left out: m16\n.*client 2 in round 2: its update exceeds federated.max_delta")
         self.assertEqual(result.rounds[1]["clients"][2]["outcome"], "too large")
         self.assertEqual(list(result.rounds[1]["fit_metrics"]), ["number"])
-        with self.assertLogs("tributary", "WARNING") as logs:
+        with self.assertRaisesRegex(tributary.Invalid, "array 2 from fit has integers that float32 cannot hold"):
             tributary.simulate(changed(lambda a, n, m: ([*a[:2], np.array(2**24 + 1)], n, m)), federated=SMALL, dir="rounded")
-        self.assertRegex("\n".join(logs.output), "array 2 from fit has integers that float32 cannot hold")
         with self.assertLogs("tributary", "WARNING"), self.assertRaisesRegex(tributary.TributaryError, r"no update.*too large: 2"):
             tributary.simulate(Regression, federated={"clients": 2, "rounds": 2, "max_delta": 1e-9}, dir="empty")
 

@@ -44,10 +44,9 @@ class Division(unittest.TestCase):
         state = {"weights": None, "n": 0}
         stored = Stored(network(), state)
         state["weights"] = torch.zeros(99999)
-        with warnings() as lines:
-            stored.load_fields(stored.save_fields(), CPU)
-        self.assertEqual((len(lines), len(state["weights"])), (1, 99999))
-        self.assertIn("store['weights'] is too large", lines[0])
+        stored.load_fields(stored.save_fields(), CPU)
+        self.assertEqual(len(state["weights"]), 99999)
+        self.assertIn("store['weights'] is too large", stored.lost())
         for store in 0.0, random.Random(), {"f": print}:
             self.assertRaisesRegex(tributary.Invalid, "a dictionary, as in", Stored, network(), store)
 
@@ -65,10 +64,11 @@ class Training(Loops):
             opt = self.wrap(model, job, steps=6, ranks=2, store=[by_batch, best], settings={"workers": 2})
             self.train(opt, model, before=lambda: by_batch.add_(opt.leads) * 0, epoch_end=lambda: best.add_(opt.leads or job == "all"))
 
-        for job, texts in ("all", []), ("leader", ["different values to the tensor store[1]"]):
-            with warnings() as lines:
-                side_by_side(run, job)
-            self.assert_warned(lines, *texts)
+        with warnings() as lines:
+            side_by_side(run, "all")
+        self.assertEqual(lines, [])
+        with self.assertRaisesRegex(tributary.Refused, r"different values to the tensor store\[1\]"):
+            side_by_side(run, "leader")
 
     def test_overlap_lasts_unless_a_unit_changes_numbers(self):
         for place in "nowhere", "after", "before":

@@ -25,7 +25,7 @@ if HAS_DATASETS:
 
     import llama
     from tributary.hf import Trainer
-    from tributary.hf._pipelines import EXACT_STAGES, _stages, why_not_resumable
+    from tributary._base.pipelines import EXACT_STAGES, _stages, why_not_resumable
     from tributary.hf._stream import Stream
 
 SIZE, RANKS = 2, 2

@@ -136,7 +136,7 @@ class Sizes(Jobs):
             for processes, size in (0, 1), (2, 2):
                 with self.launch(launched, 1, processes):
                     self.assertEqual(tributary.world_size(), size)
-                    with tributary.join(job, {"w": [0.0]}, steps=tributary.epoch_steps(8, 1)) as session:
+                    with tributary.join(job, {"w": [0.0]}, steps=tributary.epoch_steps(8, 1), allow="world-size") as session:
                         self.assertEqual((session.steps, session.ranks), (8, 1))
 
     def test_process_group_that_is_only_for_metrics(self):
@@ -145,12 +145,14 @@ class Sizes(Jobs):
                 self.assertEqual(tributary.world_size(), size)
 
     def test_ranks_that_the_script_sets(self):
-        with self.launch("sets", 1) as lines:
+        with self.launch("sets", 1):
             self.assertEqual(tributary.world_size(), 1)
-            opt = self.wrap(network(), ranks=2, steps=3 * tributary.epoch_steps(16, 4))
-            next(opt.epochs(numbered(16), 4, seed=0))
+            with self.assertRaisesRegex(tributary.Refused, "returned 1, but a step has 2 batches"):
+                self.wrap(network(), ranks=2, steps=6)
+        with self.launch("counts", 1):
+            opt = self.wrap(network(), "counts", ranks=2, steps=3 * tributary.epoch_steps(16, 4))
+            self.assertRaisesRegex(tributary.Refused, "would train 6 epochs", next, opt.epochs(numbered(16), 4, seed=0))
             self.assertEqual(tributary.world_size(), 2)
-        self.assert_warned(lines, "returned 1, but a step has 2 batches", "trains 6 epochs")
         with self.launch("follows", 2) as lines:
             opt = self.wrap(network(), "follows", ranks=tributary.world_size(), steps=3 * tributary.epoch_steps(16, 4))
             next(opt.epochs(numbered(16), 4, seed=0))

@@ -277,9 +277,9 @@ class Wrap(unittest.TestCase):
 
         model, twin = Net(), Net()
         loop(twin, of_class("AdamW")(twin)[0])
-        with self.assertLogs("tributary", "WARNING") as logs:
-            loop(model, self.wrap(model, of_class("AdamW")(model), steps=9, recompute=False))
-        self.assertIn("starts over in a restarted process", "".join(logs.output))
+        with self.assertRaisesRegex(tributary.Refused, "would start over in a restarted process"):
+            loop(other := Net(), self.wrap(other, of_class("AdamW")(other), steps=9, recompute=False))
+        loop(model, self.wrap(model, of_class("AdamW")(model), steps=9, recompute=False, allow="scheduler-state"))
         self.assert_close(model, twin)
 
     def test_state_dict_continues_in_torch(self):

@@ -61,8 +61,11 @@ class Zeroth(unittest.TestCase):
         self.assertRaisesRegex(tributary.TributaryError, "needs a function", opt.step, torch.tensor(1.0))
         self.assertRaisesRegex(tributary.TributaryError, "leave backward", opt.step, lambda: model(torch.ones(1, 8)).sum().backward())
         self.assertTrue(torch.equal(flat(model), before))
-        with self.assertLogs("tributary") as logs:
-            opt.step(lambda: 1.0)
-        self.assertIn("run the model inside", logs.output[0])
+        opt.step(lambda: 1.0)
         with self.assertRaisesRegex(tributary.JobDiffers, "\ndirections is"):
             self.join(model, "mistakes", steps=2, recompute=False, directions=2)
+        opt = self.join(model, "flat", steps=9, recompute=False)
+        with self.assertRaisesRegex(tributary.Refused, "run the model inside"):
+            while True:
+                opt.step(lambda: 1.0)
+        self.assertEqual(opt.version, 4)

@@ -12,6 +12,8 @@ from .model import Named, tensors_of, unwrap
 from .seeds import states_of
 from .torch import Optimizer
 
+FLAT_STEPS = 5  # A single batch may have a flat loss, such as an accuracy.
+
 
 class ZerothOrder(Optimizer):
     """An optimizer that needs no backward pass (MeZO), so that the model's device holds no
@@ -38,6 +40,7 @@ class ZerothOrder(Optimizer):
         refuse_tables(unwrap(model), "ZerothOrder", "rows get one plain gradient per step")
         estimate = {"rule": "directions", "hyper": {"directions": directions, "mu": mu, "draw": draw}}
         self._varied = False  # whether any step saw different losses
+        self._flat_steps: set[int] = set()  # the steps before that
         super().__init__(unwrap(model), job, rule=rule, settings={"estimate": estimate, "encoding": "seeds", **(settings or {})}, **options)
 
     @staticmethod
@@ -76,7 +79,10 @@ class ZerothOrder(Optimizer):
             self.train()
         self._varied = self._varied or len(set(losses)) > 1
         if not self._varied:
-            self._warn("job %r: the loss is the same at all points of a step, so nothing is learnt: run the model inside the function given to step(), or raise mu", self.job)
+            self._flat_steps.add(self._due.step)
+        if not self._varied and len(self._flat_steps) >= min(FLAT_STEPS, self.steps):
+            self._refuse("flat-loss", f"job {self.job!r}: the loss is the same at all points of a step, so nothing is learnt: "
+                         "run the model inside the function given to step(), or raise mu")
         return torch.tensor(sum(losses) / len(losses))
 
     def _hand_over(self, rank: int) -> None:

@@ -8,8 +8,8 @@ from ..errors import Invalid, Refused
 FINDINGS = {
     "evaluated-weights": ("`step()` follows `opt.eval()` without `opt.train()`.", "The gradient counts as it is."),
     "different-writes": (
-        "Ranks or processes write different values to a parameter.",
-        "The write of the lowest rank counts.",
+        "Ranks or processes write different values to a parameter, or to a tensor of `store=` between two steps.",
+        "A parameter gets the write of the lowest rank, and a stored tensor the mean.",
     ),
     "group-gradients": (
         "The processes of a group have different gradients in `step()`.",
@@ -49,6 +49,92 @@ FINDINGS = {
         "Each process computes with its own.",
     ),
     "unfrozen": ("A parameter that was frozen at `wrap` gets a gradient.", "The parameter is not trained."),
+    "buffer-changes": (
+        "The loop changes a buffer that the job lacks, or gives a buffer another shape.",
+        "A restart resets the buffer.",
+    ),
+    "divided-state": (
+        "An optimizer divides its state within a process group that the job does not know.",
+        "The job cannot continue after a restart.",
+    ),
+    "flat-loss": ("`ZerothOrder` gets the same loss at all points of its first 5 steps.", "Those steps learn nothing."),
+    "frozen-changes": ("The loop changes a frozen parameter or a quantized base.", "A restart resets the tensor."),
+    "gradient-edit": (
+        "The loop changes gradients before `step()`, other than by a mask or a fixed factor.",
+        "The change acts on each rank's gradient.",
+    ),
+    "group-size": ("A process group continues a rank from a group of another size.", "The rank's batch changes."),
+    "ignored-rates": ("The loop sets learning rates, and the job has a schedule of its own.", "The job's rates count."),
+    "large-integers": ("A buffer or a client's array has integers that float32 cannot hold.", "They are rounded."),
+    "last-write": (
+        "A finished job's weights are exported or loaded without the loop's write after the last step.",
+        "The weights are those before that write.",
+    ),
+    "missing-best": ("A trainer's best checkpoint is absent from the leader's machine.", "It gets the last weights."),
+    "missing-state": (
+        "A new job gets an optimizer whose `state_dict()` was saved without its state.",
+        "The optimizer's state begins anew.",
+    ),
+    "outside-optimizer": (
+        "Another optimizer trains parameters beside a job of several ranks.",
+        "Each process trains a copy of its own, which a restart resets.",
+    ),
+    "phase-batches": (
+        "A process repeats the loop for the phases of a rule, and the loop chooses its batches itself.",
+        "The phases of a step may get different batches.",
+    ),
+    "prepared-scheduler": (
+        "Accelerate prepares a scheduler in a job of several ranks.",
+        "It steps once in a step, and not once for each rank.",
+    ),
+    "rank-state": (
+        "An object in `store=` differs between the ranks of a step.",
+        "The result depends on the number of processes.",
+    ),
+    "scheduler-state": (
+        "A scheduler is not in `store=`, and the job cannot compute its state from the step.",
+        "It starts over in a restarted process.",
+    ),
+    "state-edit": (
+        "The loop writes to the `state` of an optimizer in the workers between two steps.",
+        "A restart can lose the change.",
+    ),
+    "step-end": (
+        "A trainer's callback raises an error when a new leader repeats the end of a step.",
+        "That evaluation or save is left out.",
+    ),
+    "stream-state": (
+        "The `state_dict()` of a stream does not determine its next batch.",
+        "A restart or a stop can skip or repeat data.",
+    ),
+    "table-settings": (
+        "An embedding table has a parameter group or a schedule of its own, or is frozen and has `expire`.",
+        "The table keeps its module's settings.",
+    ),
+    "trackers": (
+        "Only the main process calls `accelerator.init_trackers()`.",
+        "The curves end when another process takes the lead.",
+    ),
+    "training-weights": (
+        "The weights of a schedule-free optimizer are exported, or evaluated without its state.",
+        "They are the weights for training.",
+    ),
+    "unsharded": (
+        "A trained parameter is outside of `fully_shard`.",
+        "The job takes it from the group's first process, so the loop must average its gradient.",
+    ),
+    "unstored-value": (
+        "A value in `store=` cannot travel between processes, or changes within the optimizer's step.",
+        "A restart resets it, or loses its last change.",
+    ),
+    "world-size": (
+        "`world_size` or `epoch_steps` has assumed another number of ranks than the job has.",
+        "The script keeps that number.",
+    ),
+    "write-after-step": (
+        "A Lightning module or callback writes to a parameter after the optimizer's step.",
+        "A restarted process misses that write once.",
+    ),
 }
 
 Allow = Union[str, Iterable[str], None]
@@ -58,19 +144,20 @@ class Refusals:
     """Raises `Refused` for each finding that the user has not allowed.
 
     Attributes:
+        allowed: The names that the user accepts.
         stop: Is called before the error is raised. A member of a job replaces it, to stop the job.
     """
 
     def __init__(self, allow: Allow = None) -> None:
-        self._allowed = frozenset([allow] if isinstance(allow, str) else allow or ())
+        self.allowed = frozenset([allow] if isinstance(allow, str) else allow or ())
         self.stop: Callable[[], None] = lambda: None
-        for name in self._allowed.difference(FINDINGS):
+        for name in self.allowed.difference(FINDINGS):
             raise Invalid(f"allow= has {name!r}: want names from refusals, which are {', '.join(sorted(FINDINGS))}")
 
     def allows(self, name: str) -> bool:
         """Reports whether the user accepts a finding."""
         assert name in FINDINGS, name
-        return name in self._allowed
+        return name in self.allowed
 
     def __call__(self, name: str, text: str) -> None:
         """Refuses a finding, or returns if it is allowed. `text` says what is wrong, where, and what to do instead."""

@@ -14,6 +14,7 @@ import logging
 import os
 import re
 import sys
+import threading
 import traceback
 from typing import Any, Callable, Iterator, Optional
 
@@ -25,6 +26,7 @@ from .._base.once import WarnOnce
 from .._checks.training.evaluation_waits import EvaluationWaits
 from .._loop.due import Due
 from ..seeds import seed_of
+from . import other_threads
 from .board import Board
 from .sharing import Sharing
 from .undivided import Undivided
@@ -46,6 +48,7 @@ class Divider:
     def __init__(
         self, job: str, connection: dict, submission: str, ranks: int, due: Due, waits: Optional[EvaluationWaits] = None
     ) -> None:
+        other_threads.trainers.add(threading.current_thread())
         self.has_peers = ranks > 1
         self._job = job
         self._board = Board(job, submission, connection)

@@ -9,8 +9,8 @@ import numpy as np
 import torch
 
 from .._base.inspection import attributes_of
+from .._base.reach import CALLABLES, Reach, value_of
 from ..seeds import seed_all
-from .reach import CALLABLES, Reach, value_of
 
 GENERATORS = (torch.Generator, random.Random, np.random.RandomState, np.random.Generator)
 GLOBAL = (torch.default_generator, getattr(random.random, "__self__"), getattr(np.random.rand, "__self__"))

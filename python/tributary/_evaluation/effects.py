@@ -11,8 +11,8 @@ import numpy as np
 import torch
 
 from .._base.inspection import attributes_of
+from .._base.reach import CALLABLES, Reach, Variable, value_of
 from .._base.script_files import is_library
-from .reach import CALLABLES, Reach, Variable, value_of
 
 LONGEST = 1000  # Of a longer container, only the length is watched.
 COPIED = 16 << 20  # bytes of the smallest arrays and tensors; of the other tensors, only the version is watched

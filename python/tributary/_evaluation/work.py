@@ -10,6 +10,7 @@ from typing import Any, Callable, Iterator, Optional, Sequence
 import torch
 
 from .._base.inner_tensors import inner_tensors
+from .._base.reach import Reach
 from .._checks.checksums import checksum_of, checksum_of_whole
 from ..seeds import generators, seed_all, seed_of
 from . import reader, results
@@ -17,7 +18,7 @@ from .autocast import AutocastWatch
 from .draws import OwnGenerators, States, global_states
 from .effects import CODE, Appended, Snapshot, append, forward_hook_of_script, name_of
 from .inputs import checksum_of_batch, checksums_of_copies, checksums_of_modules, own_weights
-from .reach import Reach
+from .other_threads import thread_of_script
 from .undivided import Undivided
 
 ASK = "to divide it anyway, set trainer.divide_evaluation = True"
@@ -74,6 +75,8 @@ class Work:
         self._loader = loader = reader.as_loader(evaluation.loader)
         if not evaluation.asked and (hook := forward_hook_of_script(evaluation.model)):
             raise Undivided(f"it runs the forward hook {hook}: {ASK}")
+        if thread := thread_of_script():
+            raise Undivided(f"the thread {thread} runs the script's code, and its changes could be undone")
         self.count = 0
         self._weights = _weights_of(evaluation.model)
         self._autocast = AutocastWatch()

@@ -24,6 +24,7 @@ import logging
 import traceback
 from typing import Any, Callable, Iterator, Mapping, NamedTuple, Optional
 
+from .._base.findings import Refusals
 from .._base.once import WarnOnce
 from .._base.rank_states import read_heads
 from .._launch.job_queries import connected
@@ -171,20 +172,18 @@ def _lacks_room(error: Exception) -> bool:
 
 
 @contextlib.contextmanager
-def before_first_batch(job: str, what: str) -> Iterator[None]:
-    """Turns an error of the script's code into a warning, since that code may rely on a batch having been trained.
+def before_first_batch(job: str, what: str, refuse: Refusals) -> Iterator[None]:
+    """Turns an error of the script's code into a refusal, since that code may rely on a batch having been trained.
 
-    Such a script could otherwise never resume. Any other fault recurs after the next steps.
+    Restarts would only repeat the error. If the finding is allowed, any other fault recurs after the next steps.
     """
     try:
         yield
     except (ArithmeticError, AttributeError, LookupError, NameError, RuntimeError, TypeError, ValueError) as e:
         if isinstance(e, TributaryError) or _lacks_room(e):
             raise
-        log.warning(
-            "job %r: this process cannot repeat %s before it has trained a batch (%r): "
+        refuse(
+            "step-end",
+            f"job {job!r}: this process cannot repeat {what} before it has trained a batch ({e!r}): "
             "give the variables of callbacks and subclasses a first value in __init__",
-            job,
-            what,
-            e,
         )

@@ -3,7 +3,7 @@
 import weakref
 from typing import Any, Callable
 
-from .._base.once import WarnOnce
+from .._base.findings import Refusals
 
 
 class Trackers:
@@ -14,11 +14,12 @@ class Trackers:
         self._accelerator: Callable[[], Any] = type(None)
         self._job = ""
         self._checked = False
-        self._warn = WarnOnce()
+        self._refuse = Refusals()
 
-    def watch(self, job: str, accelerator: object) -> None:
+    def watch(self, job: str, accelerator: object, refuse: Refusals) -> None:
         """Names the accelerator that should have trackers after a takeover."""
         self._job = job
+        self._refuse = refuse
         self._accelerator = weakref.ref(accelerator)
 
     def note_skipped(self, function: Callable, args: tuple, kwargs: dict) -> None:
@@ -27,7 +28,7 @@ class Trackers:
             self._skipped.append((function, weakref.ref(args[0]), args[1:], kwargs))
 
     def take_over(self) -> None:
-        """Makes the skipped calls, or warns if the script has skipped them itself."""
+        """Makes the skipped calls, or refuses a script that has skipped them itself."""
         while self._skipped:
             function, reference, args, kwargs = self._skipped.pop(0)
             owner = reference()
@@ -37,7 +38,7 @@ class Trackers:
             self._advise("this process takes the lead without trackers, so accelerator.log() writes nothing")
 
     def check_follower(self) -> None:
-        """Warns at the first step of a process that does not lead, if it could not continue the trackers."""
+        """Refuses the first step of a process that does not lead, if it could not continue the trackers."""
         if not self._checked and self._lacks_trackers() and self._accelerator().process_index == 0:
             self._advise("this process has not started the trackers, so their curves would end if it took the lead")
         self._checked = True
@@ -47,8 +48,8 @@ class Trackers:
         return bool(getattr(accelerator, "log_with", None)) and not accelerator.trackers and not self._skipped
 
     def _advise(self, problem: str) -> None:
-        self._warn(
-            f"job %r: {problem}: "
+        self._refuse(
+            "trackers",
+            f"job {self._job!r}: {problem}: "
             "call accelerator.init_trackers() in every process, and not under if accelerator.is_main_process",
-            self._job,
         )

@@ -9,9 +9,11 @@ import subprocess
 from typing import IO, Iterator, Optional, Union
 
 from .._base.arguments import job_name
+from .._base.findings import Allow, Refusals
 from .._base.scratch import scratch_file
 from ..errors import TributaryError
 from ..worker import flags
+from .final_model import refuse_other_model
 from .launch import server_program
 
 log = logging.getLogger("tributary")
@@ -29,6 +31,7 @@ def export(
     since: Optional[int] = None,
     state: bool = False,
     overwrite: bool = False,
+    allow: Allow = None,
 ) -> int:
     """Writes a job's latest checkpoint, including embedding tables, to a model file, and returns its step number.
 
@@ -44,8 +47,12 @@ def export(
             step are omitted.
         state: Whether to add the optimizer's state.
         overwrite: Whether to replace an existing file that is not a model of Tributary's.
+        allow: The names of [findings](#findings) to accept. A finished job's weights are refused if its script ends
+            with other ones.
     """
-    command = _command(os.path.abspath(file), job, dict(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    connection = dict(nats=nats, join=join, token=token, creds=creds, ca=ca)
+    refuse_other_model(job_name(job), connection, Refusals(allow))
+    command = _command(os.path.abspath(file), job, connection)
     command += [*([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
     command += ["--overwrite"] if overwrite else []
     run = subprocess.run(command, executable=server_program(), stdin=subprocess.DEVNULL, capture_output=True, text=True)

@@ -7,9 +7,9 @@ import types
 from typing import Any, Iterator
 
 from .._base.inspection import attributes_of, words_in
+from .._base.reach import CALLABLES, Reach, value_of
 from .._base.script_files import is_library
 from .._base.syntax import assignments, loops_around, own_nodes, tree_of
-from .._evaluation.reach import CALLABLES, Reach, value_of
 
 SEARCHED = 5000  # functions, classes and other objects, the nearest first
 
@@ -57,17 +57,17 @@ def words_of_caller() -> set[str]:
     return set() if frame is None else words_in(frame.f_code)
 
 
-def words_reached(*roots: Any) -> set[str]:
-    """Returns the names in the user's code that the frames on the stack, or some objects, can reach.
+def code_reached(*roots: Any) -> list[types.CodeType]:
+    """Returns the user's code that the frames on the stack, or some objects, can reach.
 
     It reads no local variable, because that would keep the values alive before Python 3.13.
     """
     reach = Reach()
-    words: set[str] = set()
+    codes = []
     found = list(roots)
     for frame in user_frames(reach):
         own = words_in(frame.f_code)
-        words |= own
+        codes.append(frame.f_code)
         names = dict(frame.f_globals)
         named = [names[name] for name in own & names.keys()]
         found += [*named, *(variable.value for _, variable in reach.in_modules(list(named), own))]
@@ -75,12 +75,12 @@ def words_reached(*roots: Any) -> set[str]:
     seen = {id(x): x for x in found}
     for x in found:
         if type(x) is types.FunctionType and _is_users(x.__globals__, reach):
-            words |= words_in(x.__code__)
+            codes.append(x.__code__)
         for held in _held_by(x, reach) if len(found) < SEARCHED else ():
             if id(held) not in seen:
                 seen[id(held)] = held
                 found.append(held)
-    return words
+    return codes
 
 
 def _has_method(kind: type, code: types.CodeType) -> bool:

@@ -16,9 +16,8 @@ from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
 
 import torch
 
-from .._base.guard import guarded
+from .._base.inspection import words_in
 from .._base.threads import listed
-from .calling_code import words_reached
 from .description import JobDescription
 from .member import Member
 from .overlap import Overlap
@@ -35,9 +34,9 @@ _open: "weakref.WeakSet[Clipping]" = weakref.WeakSet()
 _thread = threading.local()
 
 
-def may_clip(model: torch.nn.Module) -> bool:
-    """Reports whether the script can reach a call that clips. The servers must know from a job's start of bounds."""
-    return any("clip_grad" in word for word in guarded(words_reached, otherwise=())(model))
+def may_clip(codes: Iterable[types.CodeType]) -> bool:
+    """Reports whether the script's code has a call that clips. The servers must know from a job's start of bounds."""
+    return any("clip_grad" in word for code in codes for word in words_in(code))
 
 
 @contextlib.contextmanager
@@ -112,7 +111,8 @@ class Clipping:
         if member.is_external:
             return ""
         if self._has_tables or member.needs_closure:
-            return f"the job has {'embedding tables' if self._has_tables else member.rule}: pass clip= instead"
+            has = "embedding tables, whose rows it cannot clip" if self._has_tables else member.rule
+            return f"the job has {has}: pass clip= instead"
         follows_norm = call["name"] == VALUE and any(earlier["name"] == NORM for earlier in self.calls)
         if call["tensors"] is not None or float(call["order"]) != 2 or follows_norm:
             return (
@@ -184,7 +184,7 @@ def _intercept() -> None:
     ]
     for function, replacement in replacements:
         f = inspect.unwrap(function)
-        if not isinstance(f, types.FunctionType) or f.__closure__:  # `GradientCheck` then warns of the calls.
+        if not isinstance(f, types.FunctionType) or f.__closure__:  # `GradientCheck` then refuses the calls.
             continue
         own = types.FunctionType(f.__code__, f.__globals__, f.__name__, f.__defaults__)
         own.__kwdefaults__ = f.__kwdefaults__

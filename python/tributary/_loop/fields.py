@@ -2,7 +2,6 @@
 
 import collections
 import dataclasses
-import logging
 from typing import Any, Iterator, Mapping, MutableMapping, Optional
 
 import numpy as np
@@ -11,8 +10,6 @@ import torch
 from ..errors import Invalid
 from ..model import local
 from .objects import MOST_BYTES, Stateful, from_text, is_plain, to_text, too_large
-
-log = logging.getLogger("tributary")
 
 Texts = dict[str, str]  # the saved values of some fields, by their saved keys
 GONE = ""  # the text of a field that the loop has deleted
@@ -68,6 +65,7 @@ class Fields:
         self.label = label
         self.held: list[Held] = []
         self.left_out: set = set()  # the keys of the fields that stay in this process
+        self.lost = ""  # why the first of them that the script has meant to store cannot travel
         self._initial: dict[Any, str] = {}
         self._implied: set = set()  # the keys of the fields that have their initial value unless the notes have them
         self._noted: set = set()  # the keys that have come with notes, whose writer may have had other initial values
@@ -121,7 +119,7 @@ class Fields:
     # The rest.
 
     def save(self, room: int) -> Texts:
-        """Returns the fields for the notes. A field that does not fit into `room` bytes is left out, with a warning."""
+        """Returns the fields for the notes. A field that does not fit into `room` bytes is left out; see `lost`."""
         values = self.read()
         gone = {key: GONE for key in self._initial if key not in values}
         texts = {**self._texts(values), **gone}
@@ -164,7 +162,7 @@ class Fields:
 
     def _leave_out(self, key: object, reason: Invalid) -> None:
         self.left_out.add(key)
-        log.warning("%s; until then, a restart resets it", reason)
+        self.lost = self.lost or str(reason)
 
     def _values(self, texts: dict[Any, str], device: torch.device) -> dict:
         held = [h.tensor for h in self.held]

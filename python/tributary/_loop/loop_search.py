@@ -11,6 +11,7 @@ import torch
 
 from .._base.frames import locals_of
 from .._base.inspection import attributes_of, words_in
+from .._base.reach import CALLABLES, Reach, Variable, value_of
 from .._base.syntax import (
     FUNCTIONS,
     UNKNOWN,
@@ -24,7 +25,6 @@ from .._base.syntax import (
     own_nodes,
     tree_of,
 )
-from .._evaluation.reach import CALLABLES, Reach, Variable, value_of
 from .calling_code import user_frames
 from .carried import Carried, Role
 from .places import Attribute, Entry, Frames, Local, Place, is_number

@@ -48,13 +48,10 @@ class Notes:
                 self._extended[rank] = step, notes.pop("orders", {})
             size = self._member.site.size
             if notes.get("processes", size) != size:
-                self._member.warn(
-                    "job %r: a group of %d processes continues rank %d from one of %d, "
-                    "and a rank's batch depends on the group's size: use groups of one size",
-                    self._member.job,
-                    size,
-                    rank,
-                    notes["processes"],
+                self._member.refuse(
+                    "group-size",
+                    f"job {self._member.job!r}: a group of {size} processes would continue rank {rank} from one of "
+                    f"{notes['processes']}, and a rank's batch depends on the group's size: use groups of one size",
                 )
             notes.update(steps=self._member.steps, processes=size)
         return self._of[rank]

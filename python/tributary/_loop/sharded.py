@@ -20,6 +20,7 @@ import torch
 import torch.distributed as dist
 
 from .._base.collectives import lend
+from .._base.findings import Refusals
 from .._base.guard import guarded
 from .._tables.tables import refuse_tables
 from ..errors import Invalid
@@ -272,15 +273,15 @@ def before_step(site: AnySite) -> None:
 
 
 @guarded
-def unsharded_warning(site: AnySite, named: Named) -> str:
-    """Returns a warning if FSDP does not average the gradient of one of the trained parameters, or else ""."""
+def refuse_unsharded(job: str, site: AnySite, named: Named, refuse: Refusals) -> None:
+    """Refuses a trained parameter whose gradient FSDP does not average."""
     name = next((n for n, p in named.items() if not is_sharded(p)), None) if site.sharded and site.size > 1 else None
-    if name is None:
-        return ""
-    return (
-        f"{name} is not sharded, so the job learns it from the group's first process alone: "
-        "apply fully_shard to the whole model too, or average its gradient in the loop"
-    )
+    if name is not None:
+        refuse(
+            "unsharded",
+            f"job {job!r}: {name} is not sharded, so the job would learn it from the group's first process alone: "
+            "apply fully_shard to the whole model too",
+        )
 
 
 def wholes(site: AnySite, tensors: dict) -> dict:

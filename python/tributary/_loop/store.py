@@ -93,6 +93,10 @@ class Stored:
                 room -= sum(map(len, texts.values()))
         return saved
 
+    def lost(self) -> str:
+        """Says why `save_fields` has left out a field, or returns ""."""
+        return next((f.lost for f in self._fields.values() if f.lost), "")
+
     def load_fields(self, saved: dict[str, Texts], device: torch.device) -> None:
         """Loads a result of `save_fields`."""
         for label, f in self._fields.items():

@@ -3,10 +3,12 @@
 A push compares the model with the job's parameters. The servers repeat a clamp before their update, and any change of
 a single number is one. An optimizer in the workers starts from the written values, whatever they are. Other writes are
 refused. The model gets the job's values back for each push, so the code after step() acts once with any number of
-ranks. A process that joins a job whose loop writes drops its first unit, in order to run that code.
+ranks. A process that joins a job whose loop writes, or whose code looks as if it may, drops its first unit in order to
+run that code.
 
-Torch does not count writes through `.data`. They show in 64 values of each tensor, or in steps 1, 2, 4, 8, …, which
-compare all values. A tensor that has been written once is compared in full from then on.
+Torch counts most writes, and `Aliases` those through `.data`. Others, as through numpy, show in 64 values of each
+tensor. Steps 1, 2, 4, 8, … compare all values, and refuse a write that nothing else has shown. A tensor that has been
+written once is compared in full from then on.
 """
 
 import contextlib
@@ -19,6 +21,7 @@ import torch
 from .._base.guard import guarded
 from .._checks.samples import can_sample, differs
 from ..model import local, real
+from .aliases import Aliases
 from .description import JobDescription
 from .member import Member
 from .notes import Notes, notes_in
@@ -40,13 +43,15 @@ class Sent(NamedTuple):
 
 
 class Writes:
-    """Finds the loop's writes, and keeps the note `writes`: the written `tensors`, and the `digest` of one `step`.
+    """Finds the loop's writes, and keeps the note `writes`: the written `tensors`, whether a write has come `after`
+    a step and before the next unit, and the `digest` of one `step`.
 
     All processes of a group call the methods together, except for `begin`.
 
     Attributes:
         overrides: The clamps that the next push carries.
-        rehearses: Whether the first unit of this process has to be dropped. Lightning, which counts steps, clears it.
+        rehearses: Whether the first unit of this process has to be dropped.
+        can_rehearse: Whether it can be. Lightning, which counts steps, clears this.
     """
 
     def __init__(self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes) -> None:
@@ -70,6 +75,18 @@ class Writes:
         self._held: tuple[int, dict[int, torch.Tensor]] = -1, {}  # a version, and writes that eval() has replaced
         self.overrides: list[dict] = []
         self.rehearses = False
+        self.can_rehearse = True
+        self._is_foreseen = description.changes.weights
+        watched = self._indexes.values() if member.kind.checks_changes else ()
+        self._aliases = Aliases({i: tensors.all[i] for i in watched})
+        self._touched: set[int] = set()  # the tensors that may have been written before the step's first unit
+        self._repeated_at = -1  # the step of `code_repeats`
+        self._follows_step = False  # whether one of those has ever been
+
+    @property
+    def may_be_missed(self) -> bool:
+        """Whether this process has joined a running job, and its code after step() may make the job's first write."""
+        return self._is_foreseen and self.can_rehearse and self._is_restarted
 
     @property
     def _is_active(self) -> bool:
@@ -84,11 +101,15 @@ class Writes:
 
     def _own_suspects(self, sampled: bool = True) -> list[int]:
         """Returns the indexes of the tensors that may have been written in this process."""
+        return sorted(self._watched | self._signs(sampled))
+
+    def _signs(self, sampled: bool) -> set[int]:
+        """Returns those of them that show a sign of it."""
         tensors = self._tensors
-        found = self._watched.union(itertools.compress(self._indexes.values(), tensors.parameters_written()))
+        found = self._aliases.written().union(itertools.compress(self._indexes.values(), tensors.parameters_written()))
         if sampled:
             found.update(self._indexes[name] for name in tensors.trained_samples.changed(exact=False))
-        return sorted(found)
+        return found
 
     def _suspects(self) -> list[int]:
         """Is like `_own_suspects` for all processes of the group."""
@@ -117,6 +138,7 @@ class Writes:
     def new_values(self) -> None:
         """Takes note that the model has got the values of another step."""
         self._begun_with = None
+        self._aliases.forget()
 
     def pulled(self) -> None:
         """Prepares a process that joins, or compares the writes of the last step with those of another process."""
@@ -124,8 +146,14 @@ class Writes:
         if not self._member.kind.checks_changes:
             return
         if due.pulls == 1 and due.step:
-            self._watched.update(self._notes.of_rank().get("writes", {}).get("tensors", ()))
+            known = self._notes.of_rank().get("writes", {})
+            self._watched.update(known.get("tensors", ()))
+            self._follows_step = known.get("after", False)
             self.rehearses = bool(self._watched)
+        # A group cannot reload in `begin`, which its processes need not reach together.
+        repeats_code = len(due.ranks) > 1 or self._tensors.stepped
+        if self._site.size > 1 and not self._site.sharded and not due.step and repeats_code and not self._begun_with:
+            self._begun_with = {i: self._tensors.all[i].detach().to("cpu", copy=True) for i in self._indexes.values()}
         _, step, digest, ranks = self._sent
         others = [rank for rank in range(self._member.ranks) if rank not in ranks] if digest else []
         if others and step == due.step - 1 and self._in_lockstep and not due.phase:
@@ -136,11 +164,12 @@ class Writes:
                 self._refuse_difference(self._values, f"rank {ranks[0]} and rank {other}")
 
     @torch.no_grad()
-    def begin(self, late: bool) -> None:
-        """Makes all units of a step begin with the writes of its first one."""
+    def begin(self, late: bool, is_counted: bool) -> None:
+        """Makes all units of a step begin with the writes of its first one. A counted loop has no unit to spare."""
         self._is_late = late
         if not self._is_active:
             return
+        self.rehearses = self.can_rehearse and (self.rehearses or self.may_be_missed and not (late or is_counted))
         if self.rehearses:
             self._due.rehearses = True
         alone = self._site.size == 1
@@ -149,9 +178,11 @@ class Writes:
             self._tensors.reload(self._own_suspects())
         if self._begun_with is None:
             shares = len(self._due.ranks) > 1
-            suspects = [] if late or self._is_restarted else self._own_suspects(sampled=shares)
+            is_known = not late and not self._is_restarted
+            self._touched = self._signs(sampled=shares or bool(self._watched)) if is_known else set()
+            suspects = sorted(self._watched | self._touched) if is_known else []
             self._begun_with = self._copies(self._find(suspects, True) if shares and alone and not late else suspects)
-        elif not late:
+        elif not late and self._tensors.stepped:
             if alone:
                 self._tensors.reload(self._own_suspects())
             self._tensors.put_parameters(self._begun_with)
@@ -170,25 +201,50 @@ class Writes:
         self._watched.update(written)
         if suspects or written:
             self._compare_group(sorted({*suspects, *written}))
+        if written:
+            self._check_timing(suspects)
         if written and not self._member.is_external:
             if why := self._why_not():
                 self._member.refuse(FINDING, f"job {self._member.job!r}: the next update would drop {why}")
                 return
             self.overrides = [{"group": i, "name": k, "value": x} for i, of in written.items() for k, x in of.items()]
         # The code after step() has run again before a later rank, and `begin` could not always undo that.
-        is_mixed = self._repeats and (self._is_late or self._site.size > 1 and not due.step)
+        is_mixed = self._repeats and self._is_late
+        if is_mixed and written and not due.step and self._sent.digest == 0:
+            self._member.refuse(
+                "different-writes",
+                f"job {self._member.job!r}: rank {due.rank} begins with a write to the parameters that follows the "
+                "step() of another rank: take the batches from opt.loader, or read opt.unit before the forward pass",
+            )
         if not self._is_restarted and not is_mixed:
             self._digest = 1 + _crc(self.overrides or self._checksum(written)) if written else 0
             if self._repeats and self._sent.digest not in (self._digest, None):
                 self._refuse_difference({**self._values, **written}, f"rank {due.ranks[0]} and rank {due.rank}")
         if self._watched or self._is_restarted:
-            note = {"tensors": sorted(self._watched), "step": due.step, "digest": self._digest}
-            self._notes.of_rank()["writes"] = note
+            note = {"tensors": sorted(self._watched), "after": self._follows_step}
+            self._notes.of_rank()["writes"] = {**note, "step": due.step, "digest": self._digest}
 
     @property
     def _repeats(self) -> bool:
         """Whether this process has pushed an earlier rank of its present assignment."""
         return self._sent.pull == self._due.pulls
+
+    def _check_timing(self, suspects: list[int]) -> None:
+        """Refuses writes that earlier steps may have missed, or that a restart would miss."""
+        member = self._member
+        if unseen := self._written.keys() - suspects:
+            member.refuse(
+                FINDING,
+                f"job {member.job!r}: earlier steps may have dropped a write to {member.names[min(unseen)]} that torch "
+                "does not count, as through numpy: write to the parameter itself, under torch.no_grad()",
+            )
+        self._follows_step |= self._is_late or not self._touched.isdisjoint(self._written)
+        if not self.can_rehearse and (after := self._touched.intersection(self._written)):
+            member.refuse(
+                "write-after-step",
+                f"job {member.job!r}: a restarted process would lack the write to {member.names[min(after)]} that "
+                "follows the last step: make it in on_train_batch_start",
+            )
 
     def _compare_group(self, indexes: list[int]) -> None:
         """Refuses different writes within a group, of which only the first process has the job's values."""
@@ -242,9 +298,22 @@ class Writes:
     def dropped(self) -> None:
         """Undoes the writes of a rehearsed unit."""
         self.rehearses = False
+        if self._repeated_at == self._due.step:
+            return
         self._begun_with = None
         if self._is_active:
             self._tensors.reload(self._suspects())
+
+    def code_repeats(self) -> None:
+        """Lets the writes from now on count without a rehearsal, since a trainer repeats the last step's end itself."""
+        if self.rehearses or self.may_be_missed:
+            self.dropped()
+            self._repeated_at = self._due.step
+            self._tensors.stepped = True
+
+    def close(self) -> None:
+        """Stops watching the parameters."""
+        self._aliases.close()
 
     # An optimizer in the workers.
 
@@ -290,11 +359,7 @@ def _bounds(p: torch.Tensor, x: torch.Tensor, exact: bool) -> Optional[Bounds]:
         return None
     p = p.detach()
     x = x.to(p.device, p.dtype)
-    if (
-        not differs(p, x, exact)
-        or not exact
-        and any(torch.equal(p, x.to(t).to(p.dtype)) for t in (torch.bfloat16, torch.half))
-    ):
+    if not differs(p, x, exact=True) or not exact and _is_rounding(p, x):
         return None
     low, high = p.min(), p.max()
     if not torch.equal(p, x.clamp(low, high)) or not (low.isfinite() and high.isfinite()):
@@ -304,3 +369,11 @@ def _bounds(p: torch.Tensor, x: torch.Tensor, exact: bool) -> Optional[Bounds]:
         for name, bound, acts in (("low", low, low > x.min()), ("high", high, high < x.max()))
         if acts
     }
+
+
+def _is_rounding(p: torch.Tensor, x: torch.Tensor) -> bool:
+    """Reports whether a parameter differs from the job's values only by rounding or a conversion."""
+    if differs(p, x, exact=False):
+        return any(torch.equal(p, x.to(t).to(p.dtype)) for t in (torch.bfloat16, torch.half))
+    # A weight decay may be as small as rounding errors, but it moves nearly all values towards zero.
+    return p.numel() < 32 or bool((p.abs() < x.abs()).sum() <= 0.9 * x.count_nonzero())

@@ -222,14 +222,14 @@ class Table(torch.nn.Module):
             own += [key for key in state_dict if key.startswith((prefix + "last_steps", prefix + "optimizer."))]
         else:
             own = []
-            # Torch does not tell a module whether the load is strict, and the rows may follow.
-            if getattr(self._source, "job", None) is None:
+            if self._source is None:  # The rows may follow, and until then a lookup raises an error.
                 log.warning(
-                    "the state_dict has no rows for table %r, which %s: load the tensors that tributary.export writes, "
-                    "or call the module's load(file)",
+                    "the state_dict has no rows for table %r, which stays empty: load the tensors that "
+                    "tributary.export writes, or call the module's load(file)",
                     prefix[:-1] or ROOT_NAME,
-                    "stays empty" if self._source is None else "keeps its old rows",
                 )
+            elif getattr(self._source, "job", None) is None:  # The table would silently keep the rows of a file.
+                missing_keys.extend([prefix + "ids", prefix + "rows"])
         unexpected_keys.extend(key for key in state_dict if key.startswith(prefix) and key not in own)
 
     def _warn_of_missing_rows(self) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Iterable, Iterator, Optional
 import numpy as np
 import torch
 
+from .._base.findings import Refusals
 from .._base.guard import guarded
 from .._base.once import WarnOnce
 from .._launch.job_queries import connection_of, describe
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from .._loop.member import Member
 
 log = logging.getLogger("tributary")
+
+FINDING = "table-settings"
 
 
 def modules_of(model: torch.nn.Module) -> dict[str, Table]:
@@ -88,6 +91,7 @@ class Tables:
         self.anchors = [m.anchor for m in self.modules.values()]
         self._reader: Optional[JobReader] = None
         self._once = WarnOnce()
+        self._refuse = Refusals()  # `connect` replaces it with the member's.
 
     def stored_rows(self) -> dict[str, StoredRows]:
         """Returns the rows from which the tables of a new job start, by the names of the tables."""
@@ -113,17 +117,19 @@ class Tables:
                     "make the optimizer from all of model.parameters(), or freeze the module with requires_grad_(False)"
                 )
 
-    @guarded
-    def warn_of_own_groups(self, groups: Iterable[dict]) -> None:
-        """Warns of a parameter group that was made for a table, since the table's rule does not read it."""
+    def refuse_own_groups(self, groups: Iterable[dict], refuse: Refusals) -> None:
+        """Refuses a parameter group that was made for a table, since the table's rule does not read it."""
         names = {id(m.anchor): name for name, m in self.modules.items()}
-        for params in (g["params"] for g in groups):
+        lists = [g["params"] for g in groups]
+        for params in lists:
             if params and all(id(p) in names for p in params):
-                log.warning(
-                    "table %r has its own optimizer, and ignores the settings of its parameter group: "
-                    'give them to the module, as in tributary.Embedding(dim, rule="adagrad", lr=0.05)',
-                    names[id(params[0])],
+                text = (
+                    f"table {names[id(params[0])]!r} has its own optimizer, and ignores the settings of its parameter "
+                    'group: give them to the module, as in tributary.Embedding(dim, rule="adagrad", lr=0.05)'
                 )
+                if len(lists) > 1:  # A model of tables alone needs some group.
+                    refuse(FINDING, text)
+                log.warning("%s", text)
 
     def follow_peak(self, optimizers: Iterable[torch.optim.Optimizer], job: str, options: dict) -> bool:
         """Whether the tables have their own rates at the peak of a OneCycleLR.
@@ -143,6 +149,7 @@ class Tables:
 
     def connect(self, member: Member) -> None:
         """Makes the modules read through the optimizer's session."""
+        self._refuse = member.refuse
         for name, m in self.modules.items():
             if isinstance(m._source, JobRows) and m._source.job != member.job:
                 log.warning(
@@ -158,13 +165,11 @@ class Tables:
         """Notes the version at which the model's other parameters stay when the optimizer leaves the job."""
         if self._reader is None:
             return
-        self._reader.left_early = not due.ended
-        if due.ended or due.version == due.step:
-            self._reader.version = due.version
+        self._reader.version = due.version
 
     def take(self) -> dict[str, tuple[np.ndarray, np.ndarray]]:
         """Returns the ids and gradients of each table that has some, and forgets them."""
-        self._warn_of_loop()
+        self._check_loop()
         taken = {name: m._gradients.take(m.anchor) for name, m in self.modules.items()}
         return {
             name: (x[0].numpy(), x[1].detach().to("cpu", torch.float32).numpy())
@@ -173,8 +178,8 @@ class Tables:
         }
 
     @guarded
-    def _warn_of_loop(self) -> None:
-        """Warns of what the loop does that means something else for a table than for torch's modules."""
+    def _check_loop(self) -> None:
+        """Looks for what the loop does that means something else for a table than for torch's modules."""
         for name, m in self.modules.items():
             if m._gradients.misused:
                 self._warn(
@@ -183,22 +188,23 @@ class Tables:
                     "give the module weight_decay=, or penalize its output",
                 )
             if not m.anchor.requires_grad and m._description.get("expire"):
-                self._warn(
-                    name,
-                    "is frozen, and expire=%d still deletes each row that many steps after its last gradient: "
-                    "leave out expire=, or export the table and give Embedding.load(file) to a second job",
-                    m._description["expire"],
+                self._refuse(
+                    FINDING,
+                    f"table {name!r} is frozen, and expire={m._description['expire']} still deletes each row that many "
+                    "steps after its last gradient: leave out expire=, or export the table and give "
+                    "Embedding.load(file) to a second job",
                 )
 
     @guarded
-    def warn_of_rate(self, optimizers: Iterable[torch.optim.Optimizer], base: float, rate: float) -> None:
-        """Warns if the loop's learning rate, in place of the job's `base`, gives a table an unexpected rate."""
+    def check_rate(self, optimizers: Iterable[torch.optim.Optimizer], base: float, rate: float) -> None:
+        """Checks whether the loop's learning rate, in place of the job's `base`, gives a table an unexpected rate."""
         for name, m in self.modules.items():
             if sparse_adam.strays(optimizers, m, rate / base if base else 1.0):
-                self._warn(
-                    name,
-                    "follows the schedule of the other parameters in proportion, and not the rate of its SparseAdam: "
-                    "give both the same schedule, with one scheduler of the optimizer that wrap() returns",
+                self._refuse(
+                    FINDING,
+                    f"table {name!r} follows the schedule of the other parameters in proportion, and not the rate of "
+                    "its SparseAdam: give both the same schedule, with one scheduler of the optimizer that wrap() "
+                    "returns",
                 )
             elif base and rate > 1.001 * base:
                 self._warn(
@@ -261,7 +267,6 @@ class JobReader:
         self._worker: Optional[Worker] = None
         self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
         self.version: Optional[int] = None  # of the model's other parameters, once they no longer follow the job
-        self.left_early = False  # whether the optimizer left before the job's end, until a warning has said so
 
     def member(self) -> Optional[Member]:
         """Returns the optimizer's membership in the job while it lasts, and None otherwise."""
@@ -276,25 +281,15 @@ class JobReader:
             if not member.due.ended or member.worker.thread == threading.get_ident():
                 return member.own_session.lookup(table, ids, evaluate=not training or member.due.ended)
         with self._locks.setdefault(os.getpid(), threading.Lock()):
-            if self.version is not None:
-                try:
-                    return self._read_alone(table, dim, ids)
-                except RowsGone:
-                    if not self.left_early:
-                        raise TributaryError(
-                            f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step "
-                            f"{self.version}: call tributary.load(job, model) again, "
-                            "or serve a file of tributary.export"
-                        ) from None
-            if self.left_early:
-                self.version = None
-                self.left_early = False
-                log.warning(
-                    "job %r goes on without this model's optimizer, so the model reads newer rows than its other "
-                    "layers: call tributary.load(job, model) for both of one step",
-                    self.job,
-                )
-            return self._read_alone(table, dim, ids)
+            try:
+                return self._read_alone(table, dim, ids)
+            except RowsGone:
+                if self.version is None:
+                    raise
+                raise TributaryError(
+                    f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step "
+                    f"{self.version}: call tributary.load(job, model) again, or serve a file of tributary.export"
+                ) from None
 
     def _read_alone(self, table: str, dim: int, ids: np.ndarray) -> np.ndarray:
         if self._worker is None or self._worker.pid != os.getpid():

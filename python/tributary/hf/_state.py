@@ -170,4 +170,7 @@ class KeptState:
                 "replace the saved model by the last weights: use the saved model, or put that folder back, or set "
                 "load_best_model_at_end=False to continue with the last weights"
             )
-        best.warn_of_absence(trainer.job, "the model keeps the last weights")
+        text = best.absence(trainer.job, "the model keeps the last weights")
+        if trainer.args.load_best_model_at_end:
+            trainer._refuse("missing-best", text)
+        log.warning("%s", text)

@@ -387,7 +387,7 @@ class StepEnds:
     def _guard(self, what: str) -> ContextManager[None]:
         if self._has_trained:
             return contextlib.nullcontext()
-        return before_first_batch(self._trainer.job, f"{what} of step {self._step}")
+        return before_first_batch(self._trainer.job, f"{what} of step {self._step}", self._trainer._refuse)
 
 
 def _asking_in(

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 
 from .._base.once import WarnOnce
-from ._pipelines import is_pipeline
+from .._base.pipelines import is_pipeline
 from ._stream_reader import KEEPS_STATE, Place, Reader, Rows
 
 

@@ -16,9 +16,9 @@ from typing import Any, Iterator, NamedTuple, Optional, Sequence
 import torch
 
 from .._base.once import WarnOnce
+from .._base.pipelines import FunctionState, at_epoch, why_not_resumable
 from .._checks.checksums import checksum_of
 from ..seeds import seed_all
-from ._pipelines import FunctionState, at_epoch, why_not_resumable
 
 KEEPS_STATE = "a function of its map() or filter() has variables that change"
 

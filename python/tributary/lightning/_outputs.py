@@ -3,16 +3,20 @@
 import contextlib
 import csv
 import functools
+import logging
 import os
 from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.findings import Refusals
 from .._base.state_marks import is_missing
 from .._evaluation.effects import replacing
 from .._frameworks.best_place import BestPlace
 from .._frameworks.csv_logs import is_csv, open_without_deleting
 from .._frameworks.records import Records
+
+log = logging.getLogger("tributary")
 
 LAST_WEIGHTS = "last-weights.ckpt"
 
@@ -146,15 +150,17 @@ class Outputs:
                     return dict(saved["optimizer_states"][0])
         return None
 
-    def replace_absent_best(self, job: str) -> bool:
+    def replace_absent_best(self, job: str, refuse: Refusals) -> bool:
         """Saves the last weights in place of a best checkpoint that this machine lacks, and reports whether it did."""
         replaced = False
         for callback in model_checkpoints(self._trainer):
             path = callback.best_model_path
             if path in self._inherited and path not in self._saved_at and not callback._fs.exists(path):
+                text = self._inherited[path].absence(job, f"best_model_path names the last weights, {LAST_WEIGHTS}")
+                refuse("missing-best", text)
                 callback.best_model_path = os.path.join(callback.dirpath, LAST_WEIGHTS)
                 self._trainer.save_checkpoint(callback.best_model_path, callback.save_weights_only)
-                self._inherited[path].warn_of_absence(job, f"best_model_path names the last weights, {LAST_WEIGHTS}")
+                log.warning("%s", text)
                 replaced = True
         return replaced
 

@@ -67,6 +67,8 @@ class ReachedCode:
 class _CodeSearch(_Search):
     """Collects functions and settings, and reads no array."""
 
+    _as_stored = True
+
     def __init__(self, code: UserCode, functions: dict[str, set[str]], settings: Optional[dict[str, set[str]]]) -> None:
         super().__init__(Variables(None, ""), -1, True, LARGE_ITEMS, code)
         self._words.update(("configure", "aggregate", "after_round"))

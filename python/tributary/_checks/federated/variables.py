@@ -13,7 +13,8 @@ import sys
 import types
 from typing import Any, Iterable, NamedTuple, Optional
 
-from ..._base.inspection import attributes_of, is_torch_client, operands_in, words_in
+from ..._base.inspection import attributes_of, is_torch_client, words_in
+from ..._base.reach import Reach, existing, globals_of, modules_of, own_variables
 from ..._base.script_files import UserCode
 from .values import ARRAY, FLOAT, GENERATOR, INTEGER, OTHER, SCHEDULE, Fingerprint, fingerprint
 
@@ -140,8 +141,13 @@ class Exchanged:
 class _Search:
     """Visits values in the order of their distance from the root."""
 
+    # Stored studies have the digests of the functions that a search reached without slots, attributes of functions and
+    # globals that are only assigned.
+    _as_stored = False
+
     def __init__(self, result: Variables, client: int, through_code: bool, large_items: int, code: UserCode) -> None:
-        self._is_own = code.has_module
+        self._reach = Reach(code)
+        self._is_own = self._reach.is_users
         self._result = result
         self._client = client
         self._through_code = through_code
@@ -217,22 +223,18 @@ class _Search:
         if not self._is_own(function.__module__):
             self._queue.append((vars(function).get("__wrapped__"), Place("")))  # as under torch.no_grad()
             return
-        code = function.__code__
-        variables = dict(zip(reversed(code.co_varnames[: code.co_argcount]), reversed(function.__defaults__ or ())))
-        variables.update(function.__kwdefaults__ or {})
-        for name, cell in zip(code.co_freevars, function.__closure__ or ()):
-            if cell != types.CellType():  # Comparing with an empty cell calls no method of the contents.
-                variables[name] = cell.cell_contents
-        self._queue.extend((value, Place(name, function.__qualname__)) for name, value in variables.items())
+        scope = function.__qualname__
+        self._queue.extend((x, Place(name, scope)) for name, x in existing(own_variables(function)))
+        if not self._as_stored and vars(function):
+            self._add_attributes(vars(function), Place(function.__name__, scope), all_names=True)
         if not self._through_code:
             return
-        for word in sorted(words_in(code)):
+        for word in sorted(words_in(function.__code__)):
             self._words.add(word)
             self._queue.extend(self._unnamed.pop(word, ()))
-        for name in sorted(operands_in(code, "LOAD_GLOBAL").intersection(function.__globals__)):
-            self._queue.append((function.__globals__[name], Place(name, function.__module__)))
-        for name in sorted(operands_in(code, "IMPORT_NAME").intersection(sys.modules)):
-            self._queue.append((sys.modules[name], Place(name)))
+        named = globals_of(function, ("LOAD_GLOBAL",)) if self._as_stored else globals_of(function)
+        self._queue.extend((x, Place(name, function.__module__)) for name, x in existing(named))
+        self._queue.extend((x, Place(name)) for name, x in modules_of(function).items())
 
     def _enter_class(self, cls: type) -> None:
         if self._through_code and self._is_own(cls.__module__):
@@ -255,6 +257,9 @@ class _Search:
             or is_torch_client(kind)
         ):
             self._add_attributes(attributes_of(x), place, all_names=is_torch_client(kind))
+            if not self._as_stored:
+                slots = existing(dict(self._reach.slots_of(x)))
+                self._add_attributes({name.rpartition(".")[2]: value for name, value in slots}, place)
             self._queue.append((kind, place))
 
     def _add_attributes(self, attributes: Any, place: Place, all_names: bool = False) -> None:

@@ -13,7 +13,7 @@ Rank 0 waits about 3 s, and the other ranks 30 s. If the halt follows the step, 
 import time
 from typing import Callable, Optional, Sequence
 
-from ..._base.once import WarnOnce
+from ..._base.findings import Refusals
 from ...errors import Invalid
 from .state_reports import NotFinite, Report
 
@@ -34,10 +34,10 @@ class SameState:
         divided: Whether the last comparison has found that the workers divide the state among them.
     """
 
-    def __init__(self, job: str, ranks: int) -> None:
+    def __init__(self, job: str, ranks: int, refuse: Refusals) -> None:
         self._job = job
         self._ranks = ranks
-        self._warn = WarnOnce()
+        self._refuse = refuse
         self.divided = False
         self._agreed = {NotFinite(0, 0)}  # what all workers had after the last step
         self._vain_waits = 0  # Each halves the next wait, because some optimizers make new infinities in every step.
@@ -72,13 +72,14 @@ class SameState:
         return None
 
     def committed(self, own: Report, ranks: Sequence[int], read: Read) -> Optional[str]:
-        """Warns of a divided state once a step has committed. Returns why the job must halt, or None."""
+        """Refuses a divided state once a step has committed. Returns why the job must halt, or None."""
         self._commit_seconds = time.monotonic() - self._pushed_at
         if own.samples is not None:
             for other in filter(None, map(read, self._others(ranks)[:1])):
                 self.divided = own.divides_with(other)
         if self.divided:
-            self._warn("job %r: %s, so it cannot continue after a restart: %s", self._job, DIVIDED, UNDIVIDED)
+            text = f"job {self._job!r}: {DIVIDED}, so it could not continue after a restart: {UNDIVIDED}"
+            self._refuse("divided-state", text)
         if set(own.not_finite) == self._agreed:
             return None
         self._agreed = set(own.not_finite)

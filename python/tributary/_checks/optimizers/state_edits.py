@@ -31,6 +31,15 @@ class StateEdits:
         self._versions = []
 
     @guarded
+    def find_write(self) -> Optional[str]:
+        """Is like `find` for tensors that have changed in place. Other ones may only have moved to another device."""
+        for optimizer, versions in zip(self._optimizers, self._versions):
+            now = _versions(optimizer)
+            if now.keys() == versions.keys() and now != versions:
+                return type(optimizer).__name__
+        return None
+
+    @guarded
     def find(self) -> Optional[str]:
         """Returns the class of an optimizer whose state has changed since its last update, or None."""
         for optimizer, versions in zip(self._optimizers, self._versions):

@@ -1,7 +1,7 @@
 """Notices what a training loop does to the model's tensors outside of the optimizer.
 
-Before each push it compares 64 values of each tensor. A change of a frozen parameter or of a copy of the model gets a
-warning with the remedy. Weights that are loaded before the process's first step() do not replace the job's; `Writes`
+Before each push it compares 64 values of each tensor. A change of a frozen parameter is refused, and one of a copy of
+the model gets a warning. Weights that are loaded before the process's first step() do not replace the job's; `Writes`
 deals with later ones. Tensors that are sparse or of a subclass are not watched.
 """
 
@@ -78,7 +78,7 @@ class Changes(UnguardedCheck):
 
     @torch.no_grad()
     def sending(self) -> None:
-        """Warns of changes that the push does not carry."""
+        """Looks for changes that the push does not carry."""
         if self._site.size > 1 and self._member.kind.checks_changes and not self._tensors.stepped:
             self._undo_load(late=True)
         self._tensors.find_buffers()
@@ -91,7 +91,7 @@ class Changes(UnguardedCheck):
     @guarded
     def _check_local(self) -> None:
         samples = self._tensors.local_samples
-        changed = samples.changed(exact=True)
+        changed = samples.changed(exact=False)  # Merging an adapter and taking it out again only rounds.
         if not changed:
             return
         elsewhere = _trained_in_jobs()
@@ -99,13 +99,12 @@ class Changes(UnguardedCheck):
         watched = {} if name else {n: t for n, t in samples.tensors.items() if id(t) not in elsewhere}
         self._tensors.local_samples = Samples(watched)
         if name and self._tensors.is_buffer(name):
-            self._tensors.warn_of_buffer(name)
+            self._tensors.refuse_buffer(name)
         elif name:
-            self._member.warn(
-                "job %r: the loop changes %s, which the job does not train, so a restart resets it: %s",
-                self._member.job,
-                self._member.in_words(name),
-                STORE,
+            self._member.refuse(
+                "frozen-changes",
+                f"job {self._member.job!r}: the loop changes {self._member.in_words(name)}, which the job does not "
+                f"train, so a restart would reset it: {STORE}",
             )
 
     @guarded

@@ -1,4 +1,4 @@
-"""Warns, even without a failure, of a stream whose state_dict() cannot tell some of its batches apart.
+"""Refuses, even without a failure, a stream whose state_dict() cannot tell some of its batches apart.
 
 A state that only names the present file is an example. A restart within that file skips or repeats batches.
 """
@@ -12,6 +12,7 @@ import numpy as np
 import torch
 
 from ..._base.guard import guarded
+from ..._base.pipelines import has_shuffle_buffer, is_pipeline
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ...ranks import dump
@@ -52,9 +53,11 @@ class CoarseState(Check):
     def placed(self, devices: set[torch.device]) -> None:
         self._generators = [g for g in generators(devices) if hasattr(g, "get_state")]
 
-    def opened(self) -> None:
+    def opened(self, source: object) -> None:
         """Takes note that the due rank has got a new stream."""
         self._streams[self._due.rank] = _Stream()
+        if self._left and _omits_shuffle_buffer(source):
+            self._refuse("lacks the examples in its shuffle buffer")
 
     @guarded
     def fetching(self) -> None:
@@ -90,16 +93,23 @@ class CoarseState(Check):
         self._left -= 1
         if stream.other_step is not None:
             self._left = 0
-            self._member.warn.in_launch(
-                f"coarse state of {self._member.job}",
-                "job %r: the stream's state_dict() was the same before steps %d and %d, which got different batches, "
-                "so a restart or a stop can skip or repeat data: add the number of batches read to the state, and "
-                "skip that many after load_state_dict()",
-                self._member.job,
-                stream.step,
-                stream.other_step,
-            )
+            steps = f"{stream.step} and {stream.other_step}"
+            self._refuse(f"was the same before steps {steps}, which got different batches")
+
+    def _refuse(self, finding: str) -> None:
+        self._member.refuse(
+            "stream-state",
+            f"job {self._member.job!r}: the stream's state_dict() {finding}, so a restart or a stop could skip or "
+            "repeat data: add the number of batches read to the state, and skip that many after load_state_dict()",
+        )
 
     def _generator_states(self) -> list:
         of_torch = [g.get_state().numpy().tobytes() for g in self._generators]
         return [random.getstate(), dump(np.random.get_state(legacy=False)), *of_torch]
+
+
+@guarded
+def _omits_shuffle_buffer(source: Any) -> bool:
+    """Reports whether a source is a shuffled stream of the package datasets, or torchdata's loader of one."""
+    dataset = source.dataset if type(source).__module__.startswith("torchdata.") else source
+    return is_pipeline(dataset) and has_shuffle_buffer(dataset)

@@ -1,7 +1,7 @@
-"""Warns of a loop that changes gradients between backward() and step(), where DDP would change their mean.
+"""Refuses a loop that changes gradients between backward() and step(), where DDP would change their mean.
 
-It watches a process's first 8 iterations, and ignores a GradScaler's change. Under fully_shard it notices a clip only
-if that has an effect.
+It watches a process's first 8 iterations, or all if the script's code looks as if it changes gradients. A mask, a fixed
+factor and a GradScaler's change are accepted. A group without FSDP may average its gradients there, so it only warns.
 """
 
 import contextlib
@@ -13,12 +13,15 @@ from typing import Callable, NamedTuple, Optional
 import torch
 
 from ..._base.guard import guarded
+from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.scaling import calling_scaler, writes_of_unscaling
 from ..._loop.unused import register_hook
-from ...model import Named, is_sharded, local, real
+from ...model import Named, is_sharded
 from .check import Check
+from .gradient_edits import Edits, Summary
 
+FINDING = "gradient-edit"
 UNITS = 8  # A process checks this many of its first units.
 
 
@@ -35,13 +38,15 @@ class GradientCheck(Check):
     Versions show a clip that has had no effect yet. Norms show writes through `.data`, which torch does not count.
     """
 
-    def __init__(self, member: Member, parameters: Named) -> None:
+    def __init__(self, member: Member, description: JobDescription, parameters: Named) -> None:
         self._member = member
-        is_watched = member.ranks > 1 and member.kind.runs_backward and not member.refuse.allows("rank-clipping")
-        self._parameters = parameters if is_watched else {}
-        self._units = 0
+        has_mean = member.ranks > 1 and description.options["settings"].get("staleness", 0) >= 0
+        is_allowed = member.refuse.allows("rank-clipping") or member.refuse.allows(FINDING)
+        self._parameters = parameters if has_mean and member.kind.runs_backward and not is_allowed else {}
+        self._units_left = math.inf if description.changes.gradients else UNITS
+        self._edits: dict[str, Edits] = {}
         self._reached: dict[str, Optional[_Stamp]] = {}  # the gradients as the running backward pass found them
-        self._left: dict[str, tuple[Optional[_Stamp], torch.Tensor]] = {}  # stamps and norms after the last pass
+        self._left: dict[str, tuple[Optional[_Stamp], Summary]] = {}  # the gradients after the last pass
         self._hooks = [
             register_hook(p, functools.partial(_hook, weakref.ref(self), name)) for name, p in self._parameters.items()
         ]
@@ -62,27 +67,30 @@ class GradientCheck(Check):
         for name in dict.fromkeys([*self._left, *written] if written else []):
             grad = self._parameters[name].grad
             if grad is not None:
-                self._left[name] = _stamp(grad), _norm(grad)
+                self._left[name] = _stamp(grad), Summary.of(grad)
 
     def computed(self, follows: bool) -> None:
         if not self._hooks:
             return
         changed = self._find_changed()
-        self._units += 1
+        self._units_left -= 1
         self._reached.clear()
         self._left.clear()
-        if changed or self._units == UNITS:
+        if changed or not self._units_left:
             self.close()
         if changed:
-            self._member.warn(
-                "job %r: the loop changes the gradient of %s after backward(), which acts on each rank's gradient and "
-                "not on their mean as under DDP: unless it is a mask or a fixed factor, use a step pre-hook; if a "
-                "wrapper of the optimizer does that, such as LARC, pass the wrapper to wrap()",
-                self._member.job,
-                changed,
+            member = self._member
+            text = (
+                f"job {member.job!r}: the loop changes the gradient of {changed} after backward(), which acts on each "
+                "rank's gradient and not on their mean as under DDP: use a step pre-hook, or add a penalty to the "
+                "loss; if a wrapper of the optimizer does that, such as LARC, pass the wrapper to wrap()"
             )
+            if member.site.size == 1 or member.site.sharded:
+                member.refuse(FINDING, text)
+            member.warn.about(FINDING, "%s", text)
 
     def _find_changed(self) -> Optional[str]:
+        """Returns the name of a gradient whose change does not commute with the mean."""
         grads = {name: grad for name in self._left if (grad := self._parameters[name].grad) is not None}
         if not grads:
             return None
@@ -90,13 +98,15 @@ class GradientCheck(Check):
         scaler = calling_scaler()
         scale = scaler.get_scale() if scaler else 1.0
         writes = writes_of_unscaling(device) if scaler else 0
-        pairs = [torch.stack([self._left[name][1], _norm(grad)]).to(device) for name, grad in grads.items()]
+        summaries = {name: Summary.of(grad) for name, grad in grads.items()}
+        pairs = [torch.stack([self._left[name][1].norm, now.norm]).to(device) for name, now in summaries.items()]
         for (name, grad), (before, now) in zip(grads.items(), torch.stack(pairs).tolist()):
-            if self._left[name][0] not in (_stamp(grad), _stamp(grad, earlier=writes)):
-                return name
+            stamp, summary = self._left[name]
             same = any(math.isclose(now, before / factor, rel_tol=1e-4, abs_tol=1e-15) for factor in (1, scale))
-            if math.isfinite(before) and not same:
-                return name
+            is_written = stamp not in (_stamp(grad), _stamp(grad, earlier=writes))
+            if is_written or not same or name in self._edits:
+                if not self._edits.setdefault(name, Edits()).commutes(summary, summaries[name], scale):
+                    return name
         return None
 
     def close(self) -> None:
@@ -108,11 +118,6 @@ class GradientCheck(Check):
 def _stamp(grad: Optional[torch.Tensor], earlier: int = 0) -> Optional[_Stamp]:
     """Returns the stamp that a gradient had a number of writes ago."""
     return None if grad is None else _Stamp(id(grad), grad._version - earlier)
-
-
-def _norm(grad: torch.Tensor) -> torch.Tensor:
-    grad = grad.detach()
-    return real(grad.coalesce().values() if grad.is_sparse else local(grad)).float().norm()
 
 
 def _after_backward(callback: Callable[[], None]) -> None:

@@ -53,10 +53,10 @@ class Habits(Check):
                 job,
             )
         if self._rates.overwritten():
-            warn(
-                "job %r: the learning rate is the servers'; a scheduler of torch changes nothing: "
-                "make the job with Optimizer(…, schedule=lambda optimizer: …), which returns it",
-                job,
+            self._member.refuse(
+                "ignored-rates",
+                f"job {job!r}: the learning rate is the servers', so a scheduler of torch would change nothing: "
+                "leave it out of the loop, and make the job with schedule=lambda optimizer: …, which returns it",
             )
 
     def left(self, loads: bool, closing: bool) -> None:

@@ -13,9 +13,9 @@ import torch
 from ..._base.frames import locals_of
 from ..._base.guard import guarded
 from ..._base.inspection import attributes_of
+from ..._base.reach import Reach
 from ..._base.script_files import shown
 from ..._base.syntax import UNKNOWN, assignments, calls_in, key_of, keys_in, loop_at, own_nodes, tree_of, value_in
-from ..._evaluation.reach import Reach
 from ..._loop.calling_code import user_frames
 from ..._loop.member import Member
 

@@ -1,14 +1,14 @@
-"""Warns if a quantized base is not constant, or if the job rounds the integers of a buffer.
+"""Refuses a quantized base that is not constant, and a buffer whose integers the job would round.
 
 An optimizer checks when it joins, in every 15th step and in the last step. Federated clients, decentralised nodes and
 learners check everything that they send.
 """
 
 import weakref
-from typing import Callable
 
 import torch
 
+from ..._base.findings import Refusals
 from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.quantized import checksum, is_plain
@@ -53,7 +53,7 @@ class ConstantBase(Check):
         self._pause = 1
         for theirs in member.site.all(own) if base else ():
             if name := next((name for name in base if theirs.get(name) != own[name]), None):
-                self._warn(f"the processes of this group have different values in the buffer {name}")
+                self._refuse("other-weights", f"the processes of this group have different values in the buffer {name}")
 
     def sending(self) -> None:
         step = self._member.due.step
@@ -66,7 +66,7 @@ class ConstantBase(Check):
             before = self._seen[name]
             self._seen[name] = _Seen(t, checksum(t))
             if before.dtype == t.dtype and before.crc != self._seen[name].crc:
-                self._warn(f"the loop changes the buffer {name}, and a restart resets it")
+                self._refuse("frozen-changes", f"the loop changes the buffer {name}, and a restart would reset it")
                 self.close()
                 return
         if touched:
@@ -74,12 +74,11 @@ class ConstantBase(Check):
             self._next_look = step + self._pause
             self._pause *= 2
 
-    def _warn(self, finding: str) -> None:
-        self._member.warn(
-            "job %r: %s, because a module with an integer matrix and no trained parameter stays in each process: %s",
-            self._member.job,
-            finding,
-            KEEP_IN_JOB,
+    def _refuse(self, name: str, finding: str) -> None:
+        self._member.refuse(
+            name,
+            f"job {self._member.job!r}: {finding}, because a module with an integer matrix and no trained parameter "
+            f"stays in each process: {KEEP_IN_JOB}",
         )
 
     def close(self) -> None:
@@ -97,13 +96,13 @@ class LargeIntegers(Check):
 
     def sending(self) -> None:
         done = self._member.due.step + 1
-        if not self._warned and (done % LOOK_EVERY == 0 or done == self._member.steps):
+        if done % LOOK_EVERY == 0 or done == self._member.steps:
             self._look()
 
     def _look(self) -> None:
         member = self._member
         buffers = {member.in_words(name): self._tensors.all[i] for name, i in self._tensors.buffer_indexes.items()}
-        self._warned = warn_of_large_integers(member.job, buffers, member.warn)
+        refuse_large_integers(member.job, buffers, member.refuse)
 
 
 def _is_wide_integer(t: torch.Tensor) -> bool:
@@ -111,19 +110,19 @@ def _is_wide_integer(t: torch.Tensor) -> bool:
 
 
 @guarded
-def warn_of_large_integers(job: str, buffers: Named, warn: Callable[..., None]) -> bool:
-    """Warns if a buffer has an integer that float32 cannot hold, and reports whether one has."""
+def refuse_large_integers(job: str, buffers: Named, refuse: Refusals) -> None:
+    """Refuses a buffer with an integer that float32 cannot hold."""
+    if refuse.allows("large-integers"):
+        return
     wide = {name: local(t) for name, t in buffers.items() if _is_wide_integer(t)}
     rounded = {name: (t.float().long() != t.long()).any() for name, t in wide.items()}
     for device in {x.device for x in rounded.values()}:  # The process waits once for each device.
         names = [name for name, x in rounded.items() if x.device == device]
         found = torch.stack([rounded[name] for name in names]).tolist()
         if any(found):
-            warn(
-                "job %r keeps the buffer %s in float32, which rounds its integers beyond 16,777,216 in checkpoints and "
-                "exports: split them into smaller numbers, or register a constant buffer with persistent=False",
-                job,
-                names[found.index(True)],
+            refuse(
+                "large-integers",
+                f"job {job!r} keeps the buffer {names[found.index(True)]} in float32, which would round its integers "
+                "beyond 16,777,216: split them into smaller numbers, or register a constant buffer with "
+                "persistent=False",
             )
-            return True
-    return False

@@ -51,7 +51,7 @@ class LoopChecks(Check):
             Habits(member, tensors, rates),
             SyncedBatchNorms(member, tensors.model),
             UnseededUnits(member, description, tensors),
-            _made(GradientCheck, member, tensors.named_parameters),
+            _made(GradientCheck, member, description, tensors.named_parameters),
             GroupGradients(member, tensors),
             Overflows(member),
             self.drill,

@@ -14,7 +14,7 @@ BFLOAT16_TOLERANCE = 2**-7
 
 
 class Mixing(Check):
-    """Warns if the job's mean differs from a value that this process wrote between two steps and then left alone.
+    """Refuses a mean that differs from a value that this process wrote between two steps and then left alone.
 
     A value that the unit changes follows the batch, and is meant to be averaged. The check needs no message.
     """
@@ -45,7 +45,7 @@ class Mixing(Check):
         if self._written is not None and version == self._version + 1:
             mixed = (self._given - self._written).abs() > self._tolerance * self._written.abs() + 1e-30
             if mixed.any():
-                self._warn(self._samples.name_at(int(mixed.nonzero()[0])))
+                self._refuse(self._samples.name_at(int(mixed.nonzero()[0])))
         self._version = version
         self._begun = self._written = None
 
@@ -62,11 +62,11 @@ class Mixing(Check):
                 unchecked |= self._written.isnan()
             self._written = self._begun.masked_fill(unchecked, torch.nan)
 
-    def _warn(self, name: str) -> None:
+    def _refuse(self, name: str) -> None:
         self._active = False
-        self._member.warn(
-            "job %r: the processes wrote different values to the tensor %s between two steps, and the job has averaged "
-            'them: write it in every process, or keep a plain number in a dictionary, as in store={"best": 0.0}',
-            self._member.job,
-            self._member.in_words(name),
+        self._member.refuse(
+            "different-writes",
+            f"job {self._member.job!r}: the processes wrote different values to the tensor "
+            f"{self._member.in_words(name)} between two steps, and the job has averaged them: write it in every "
+            'process, or keep a plain number in a dictionary, as in store={"best": 0.0}',
         )

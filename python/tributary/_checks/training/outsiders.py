@@ -1,8 +1,8 @@
-"""Warns of a torch optimizer that trains parameters beside a job, so that each process has a copy of its own.
+"""Refuses a torch optimizer that trains parameters beside a job, so that each process has a copy of its own.
 
-In a job of several ranks, the warning comes once such an optimizer has stepped the same parameters in three of the
-job's steps. There is none for optimizers that the loop creates for each batch, for those of other jobs, clients and
-DiLoCo, or for a compiled step().
+In a job of several ranks, that happens once such an optimizer has stepped the same parameters in three of the job's
+steps. It does not concern optimizers that the loop creates for each batch, those of other jobs, clients and DiLoCo, or
+a compiled step(). Parameters with the shapes of the job's may be a baseline for comparison, and only get a warning.
 """
 
 import functools
@@ -10,7 +10,7 @@ import sys
 import threading
 import types
 import weakref
-from typing import Any, Iterable, Optional
+from typing import Any, Optional, Sequence
 
 import torch
 
@@ -18,6 +18,7 @@ from ..._base.guard import guarded
 from ..._loop.member import Member
 from .check import Check
 
+FINDING = "outside-optimizer"
 STEPS = 3  # of the job. An optimizer that is made for one batch can step both before and after step(), and so sees two.
 # These modules step DiLoCo's inner optimizers, federated clients' optimizers, and the rule `external`'s optimizer.
 # Those that only call the script's closure are not among them.
@@ -44,15 +45,16 @@ class Outsiders(Check):
     """Watches the other optimizers of the thread that trains a job. Torch 1 has no hooks for that.
 
     Attributes:
-        watches: Whether a warning may still come.
+        watches: Whether a finding may still come.
     """
 
-    def __init__(self, member: Member, tensors: Iterable[torch.Tensor]) -> None:
+    def __init__(self, member: Member, tensors: Sequence[torch.Tensor]) -> None:
         """`tensors` are those that the job keeps equal in all processes. The caller keeps them alive."""
         self._member = member
         self._tensors = {id(t) for t in tensors}
+        self._trained_shapes = sorted(t.shape for t in tensors if t.requires_grad)
         self._records: weakref.WeakKeyDictionary[torch.optim.Optimizer, _Record] = weakref.WeakKeyDictionary()
-        self.watches = member.ranks > 1 and member.session is not None
+        self.watches = member.ranks > 1 and member.session is not None and not member.refuse.allows(FINDING)
         _thread.jobs.add(self)
         if self.watches:
             _install_hook()
@@ -74,15 +76,17 @@ class Outsiders(Check):
         record.steps.add(self._member.due.step)
         if len(record.steps) < STEPS:
             return
-        self.watches = False
-        self._member.warn(
-            "job %r: %s trains parameters outside of the job, so each process trains a private copy from its own "
-            "batches, and a restart loses it: pass both optimizers, as in "
-            "tributary.%s(torch.nn.ModuleList([model, other]), [first, second])%s",
-            self._member.job,
-            type(optimizer).__name__,
-            *(("wrap", ", and step only the result") if self._member.kind.checks_changes else ("DiLoCo", "")),
+        member = self._member
+        call, more = ("wrap", ", and step only the result") if member.kind.checks_changes else ("DiLoCo", "")
+        text = (
+            f"job {member.job!r}: {type(optimizer).__name__} trains parameters outside of the job, so each process "
+            "trains a private copy from its own batches, and a restart loses it: pass both optimizers, as in "
+            f"tributary.{call}(torch.nn.ModuleList([model, other]), [first, second]){more}"
         )
+        shapes = [p.shape for group in optimizer.param_groups for p in group["params"] if p.requires_grad]
+        if sorted(shapes) != self._trained_shapes:
+            member.refuse(FINDING, text)
+        member.warn.about(FINDING, "%s", text)
 
 
 @functools.lru_cache(maxsize=None)

@@ -9,6 +9,7 @@ import types
 import weakref
 from typing import Any, Callable, Optional
 
+from ..._base.findings import Refusals
 from ..._base.guard import guarded
 from ..._base.imports import after_import
 from ..._base.once import WarnOnce
@@ -29,13 +30,16 @@ _COUNTS = {
 class World:
     """Warns a script that relies on its framework's number of processes, which does not count the job's ranks."""
 
-    def __init__(self, job: str = "", ranks: int = 1) -> None:
+    def __init__(self, job: str = "", ranks: int = 1, refuse: Optional[Refusals] = None) -> None:
         self.job = job
+        self._refuse = refuse or Refusals()
+        self._has_read = False
         self._ranks = ranks
         self._warn = WarnOnce()
 
     def note_read(self, name: str, size: int) -> None:
         """Warns that the script has read the number of processes under a name."""
+        self._has_read = True
         if self._ranks > 1:
             self._warn(
                 "job %r: %s is %d, although a step has the batches of %d ranks: "
@@ -47,16 +51,20 @@ class World:
             )
 
     def note_scheduler(self) -> None:
-        """Warns of a scheduler that Accelerate would step once for each process."""
-        if self._ranks > 1:
-            self._warn(
-                "job %r: Accelerate does not step a prepared scheduler once for each of the %d ranks, so only 1/%d of "
-                "a schedule for that many processes runs: leave the scheduler out of prepare(), give it the length "
-                "opt.steps, and step it if accelerator.sync_gradients",
-                self.job,
-                self._ranks,
-                self._ranks,
-            )
+        """Refuses a scheduler that Accelerate would step once for each process.
+
+        A script that has read the number of processes may have multiplied the schedule's length by it, which is right.
+        """
+        if self._ranks == 1 or self._refuse.allows("prepared-scheduler"):
+            return
+        text = (
+            f"job {self.job!r}: Accelerate does not step a prepared scheduler once for each of the {self._ranks} "
+            f"ranks, so only 1/{self._ranks} of a schedule for that many processes runs: leave the scheduler out of "
+            "prepare(), give it the length opt.steps, and step it if accelerator.sync_gradients"
+        )
+        if not self._has_read:
+            self._refuse("prepared-scheduler", text)
+        self._warn.about("scheduler", "%s", text)
 
 
 class Watch:
@@ -127,20 +135,20 @@ def _joined_world() -> Optional[World]:
     return _its_world if job is not None and job.trains else None
 
 
-def enter(member: Joined, job: str, ranks: int) -> None:
+def enter(member: Joined, job: str, ranks: int, refuse: Refusals) -> None:
     """Warns of what the script has done so far, and of what it does while it trains a job."""
     global _joined, _its_world
     _joined = weakref.ref(member)
-    _its_world = World(job, ranks)
+    _its_world = World(job, ranks, refuse)
     watch_frameworks()
     accelerate.report_early(_its_world)
     fabric.report_early(_its_world)
 
 
-def world_of(job: str, ranks: int) -> World:
+def world_of(job: str, ranks: int, refuse: Refusals) -> World:
     """Returns a world for a job. If `enter` has made one, it returns that world, so no warning is repeated."""
     world = _joined_world()
-    return world if world is not None and world.job == job else World(job, ranks)
+    return world if world is not None and world.job == job else World(job, ranks, refuse)
 
 
 @functools.lru_cache(maxsize=None)

@@ -32,7 +32,7 @@ def check_script(member: Member, model: torch.nn.Module) -> None:
     The process that has created the job checks the source. All watch the counts of Accelerate and Fabric.
     """
     if member.kind.checks_changes:  # The advice does not fit DiLoCo's inner steps.
-        counts.enter(member, member.job, member.ranks)
+        counts.enter(member, member.job, member.ranks, member.refuse)
     seen = lengths.torch_world() or 1
     if member.session is None or not member.session.made or member.ranks == 1 or seen == member.world_size:
         return

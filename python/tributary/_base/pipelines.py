@@ -31,6 +31,11 @@ def is_pipeline(dataset: object) -> bool:
     return type(dataset).__module__ == MODULE and hasattr(dataset, "_ex_iterable")
 
 
+def has_shuffle_buffer(dataset: Any) -> bool:
+    """Reports whether a pipeline holds examples that its state_dict() leaves out."""
+    return any(type(stage).__name__ == "BufferShuffledExamplesIterable" for stage in _stages(dataset._ex_iterable))
+
+
 def why_not_resumable(dataset: Any) -> str:
     """Returns the reason why a data set's state_dict() cannot be trusted, or "" if there is none."""
     if not is_pipeline(dataset):
@@ -40,10 +45,10 @@ def why_not_resumable(dataset: Any) -> str:
         return f"datasets {version} is older than {OLDEST}.0"
     if getattr(dataset, "_distributed", None):
         return "split_dataset_by_node is not known to resume exactly"
+    if has_shuffle_buffer(dataset):
+        return "its state lacks the shuffle buffer"
     for stage in _stages(dataset._ex_iterable):
         name = type(stage).__name__
-        if name == "BufferShuffledExamplesIterable":
-            return "its state lacks the shuffle buffer"
         if name not in EXACT_STAGES or type(stage).__module__ != MODULE:
             return f"its stage {name} is not known to resume exactly"
         if inspect.iscoroutinefunction(getattr(stage, "function", None)):

@@ -1,14 +1,16 @@
-"""Finds the variables and objects that the script's code can reach, without running that code."""
+"""Finds the variables and objects that the script's code can reach, without running that code.
+
+Every search of the script's objects takes its steps from here: those of evaluations, of a loop's numbers and code, and
+of a federated client's state. They differ only in what they collect, and in where they stop.
+"""
 
 import functools
 import sys
 import types
-from typing import Any, Iterator
+from typing import Any, Iterator, Optional
 
-import torch
-
-from .._base.inspection import attributes_of, operands_in, words_in
-from .._base.script_files import UserCode
+from .inspection import attributes_of, operands_in, words_in
+from .script_files import UserCode
 
 _BOUND = (types.MethodType, types.BuiltinMethodType)
 _METHODS = (types.FunctionType, staticmethod, classmethod, property)
@@ -66,6 +68,33 @@ def value_of(x: Any) -> Any:
     return x.value if issubclass(type(x), Variable) else x
 
 
+def own_variables(function: Any) -> dict[str, Any]:
+    """Returns a function's default arguments, and the variables of its closure."""
+    code = function.__code__
+    found = dict(zip(reversed(code.co_varnames[: code.co_argcount]), reversed(function.__defaults__ or ())))
+    found.update(function.__kwdefaults__ or {})
+    for name, cell in zip(code.co_freevars, function.__closure__ or ()):
+        found[name] = Variable(cell, "cell_contents")
+    return found
+
+
+def globals_of(function: Any, operations: tuple[str, ...] = ("LOAD_GLOBAL", "STORE_GLOBAL")) -> dict[str, Variable]:
+    """Returns the global variables on which a function performs some operations."""
+    names = {name for operation in operations for name in operands_in(function.__code__, operation)}
+    return {name: _Global(function.__globals__, name) for name in sorted(names)}
+
+
+def modules_of(function: Any) -> dict[str, Any]:
+    """Returns the loaded modules that a function imports."""
+    names = operands_in(function.__code__, "IMPORT_NAME")
+    return {name: sys.modules[name] for name in sorted(names) if name in sys.modules}
+
+
+def existing(found: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+    """Yields the names and values of the entries that have a value."""
+    return ((name, value_of(x)) for name, x in found.items() if value_of(x) is not _UNSET)
+
+
 def _by_type(*objects: Any) -> dict[str, Any]:
     return {type(x).__name__: x for x in objects}
 
@@ -73,8 +102,8 @@ def _by_type(*objects: Any) -> dict[str, Any]:
 class Reach:
     """Follows the script's own functions and classes. Of a library's function, it follows only what that wraps."""
 
-    def __init__(self) -> None:
-        self.is_users = functools.lru_cache(maxsize=None)(UserCode().has_module)
+    def __init__(self, code: Optional[UserCode] = None) -> None:
+        self.is_users = functools.lru_cache(maxsize=None)((code or UserCode()).has_module)
 
     def of(self, x: Any) -> dict[str, Any]:
         """Returns the variables and objects that are one step from `x`. Their names are the same in all processes."""
@@ -93,6 +122,10 @@ class Reach:
 
     def _of_instance(self, x: Any) -> Iterator[tuple[str, Any]]:
         yield "__class__", type(x)
+        yield from self.slots_of(x)
+
+    def slots_of(self, x: Any) -> Iterator[tuple[str, Variable]]:
+        """Yields the slots that the script's classes give an object, each as `Class.name`."""
         for kind in type(x).__mro__:
             if "__slots__" in vars(kind) and self.is_users(kind.__module__):
                 slots = (name for name, slot in vars(kind).copy().items() if type(slot) is types.MemberDescriptorType)
@@ -100,7 +133,8 @@ class Reach:
 
     def _of_class(self, kind: type) -> Iterator[tuple[str, Any]]:
         yield "__bases__", kind.__bases__
-        is_model = issubclass(kind, torch.nn.Module)  # A model may count the calls of its process in its class.
+        torch: Any = sys.modules.get("torch")
+        is_model = torch and issubclass(kind, torch.nn.Module)  # It may count the calls of its process in its class.
         for name, x in vars(kind).copy().items():
             if issubclass(type(x), _METHODS):
                 yield name, x
@@ -111,14 +145,8 @@ class Reach:
         if not self.is_users(function.__globals__.get("__name__")):  # functools.wraps changes __module__.
             return _by_type(vars(function).get("__wrapped__"))
         code = function.__code__
-        found: dict[str, Any] = {f"{code.co_name}.__dict__": vars(function), **(function.__kwdefaults__ or {})}
-        found.update(zip(reversed(code.co_varnames[: code.co_argcount]), reversed(function.__defaults__ or ())))
-        for name in sorted(operands_in(code, "IMPORT_NAME")):
-            found[name] = sys.modules.get(name)
-        for name in sorted(operands_in(code, "LOAD_GLOBAL") | operands_in(code, "STORE_GLOBAL")):
-            found[name] = _Global(function.__globals__, name)
-        for name, cell in zip(code.co_freevars, function.__closure__ or ()):
-            found[name] = Variable(cell, "cell_contents")
+        found = {f"{code.co_name}.__dict__": vars(function), **modules_of(function), **globals_of(function)}
+        found.update(own_variables(function))
         return {**found, **dict(self.in_modules(list(map(value_of, found.values())), words_in(code)))}
 
     def in_modules(self, values: list, words: set[str]) -> Iterator[tuple[str, Variable]]:
