@@ -1,5 +1,7 @@
 """The places in which a script has its numbers. None of them keeps a frame alive, which would keep the optimizer."""
 
+import sys
+import threading
 import types
 import weakref
 from typing import Any, Callable, Optional, Protocol
@@ -9,8 +11,7 @@ import torch
 
 from .._base.frames import locals_of, set_local
 from .._base.syntax import UNKNOWN
-
-Frames = Callable[[types.CodeType], Optional[types.FrameType]]
+from .._base.threads import current_frames
 
 
 class Place(Protocol):
@@ -31,6 +32,40 @@ def is_number(x: object) -> bool:
     return x is None or kind in (int, float) or issubclass(kind, np.number)
 
 
+class Frames:
+    """The running functions of the loop's thread. Autograd may ask from another thread."""
+
+    def __init__(self) -> None:
+        self._thread = threading.get_ident()
+        self._read: Optional[dict[int, dict]] = None  # by the id of a function's code
+
+    def follow_thread(self) -> None:
+        """Makes the calling thread the loop's."""
+        self._thread = threading.get_ident()
+
+    def of(self, code: types.CodeType) -> Optional[types.FrameType]:
+        """Returns the innermost frame of a function, if it is running."""
+        frame: Any = sys._getframe(1) if threading.get_ident() == self._thread else current_frames().get(self._thread)
+        while frame is not None and frame.f_code is not code:
+            frame = frame.f_back
+        return frame
+
+    def variables(self, code: types.CodeType) -> dict:
+        """Returns the variables of that frame."""
+        read = {} if self._read is None else self._read
+        if id(code) not in read:
+            frame = self.of(code)
+            read[id(code)] = {} if frame is None else locals_of(frame)
+        return read[id(code)]
+
+    def __enter__(self) -> None:
+        """Begins a block in which no variable changes, so that each frame is read only once."""
+        self._read = {}
+
+    def __exit__(self, *error: object) -> None:
+        self._read = None
+
+
 class Local:
     """A variable of a function, while that is running."""
 
@@ -40,11 +75,10 @@ class Local:
         self._name = name
 
     def read(self) -> Any:
-        frame = self._frames(self._code)
-        return UNKNOWN if frame is None else locals_of(frame).get(self._name, UNKNOWN)
+        return self._frames.variables(self._code).get(self._name, UNKNOWN)
 
     def write(self, value: Any) -> None:
-        if (frame := self._frames(self._code)) is not None:
+        if (frame := self._frames.of(self._code)) is not None:
             set_local(frame, self._name, value)
 
 

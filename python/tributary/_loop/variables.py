@@ -2,16 +2,13 @@
 
 import ast
 import json
-import sys
-import threading
-import types
-from typing import Any, Optional
+import math
+from typing import Optional
 
 import torch
 
 from .._base.script_files import shown
 from .._base.syntax import UNKNOWN, calls_in, own_nodes, word_of
-from .._base.threads import current_frames
 from ..errors import Invalid
 from .carried import Role
 from .description import JobDescription
@@ -19,7 +16,7 @@ from .fields import Texts
 from .loop_search import Found, LoopSearch
 from .member import Member
 from .objects import from_text, to_text
-from .places import is_number
+from .places import Frames, is_number
 from .rates import Rates
 
 RATES = "the learning rate"  # its label among the numbers
@@ -46,7 +43,7 @@ class Number:
         value = self._place.read()
         if not is_number(value) or (self._may_be_latch and type(value) is int):
             return None
-        text = to_text(value, "")
+        text = repr(value) if type(value) is float and math.isfinite(value) else to_text(value, "")  # for speed
         self.travels = self.travels or text != self._first
         return text if self.travels else None
 
@@ -66,19 +63,6 @@ class Number:
             self._place.write(new)
 
 
-class Stack:
-    """Finds running functions of the thread that has made it. Autograd may ask from another thread."""
-
-    def __init__(self) -> None:
-        self._thread = threading.get_ident()
-
-    def __call__(self, code: types.CodeType) -> Optional[types.FrameType]:
-        frame: Any = sys._getframe(1) if threading.get_ident() == self._thread else current_frames().get(self._thread)
-        while frame is not None and frame.f_code is not code:
-            frame = frame.f_back
-        return frame
-
-
 class Variables:
     """The numbers that the job keeps for a loop. It is false while the loop needs no replay.
 
@@ -93,6 +77,7 @@ class Variables:
         self._keep = description.keep
         # The ids of the objects whose state the job has already.
         self._taken = {*description.store.ids, *map(id, description.tensors.buffers.values())}
+        self._frames = Frames()
         self._numbers: dict[str, Number] = {}
         self._first_rates: Optional[list[float]] = None  # if the rates are kept
         self._rates_travel = False
@@ -115,7 +100,8 @@ class Variables:
         self.is_counted = not self._keep
         if self._keep == ():
             return
-        search = LoopSearch(Stack(), self._taken, self._keep or ())
+        self._frames.follow_thread()
+        search = LoopSearch(self._frames, self._taken, self._keep or ())
         if self._keep is not None:
             self._take_named(search, self._keep)
         elif not any(map(self._is_kept_by, search.optimizers)):
@@ -194,8 +180,11 @@ class Variables:
 
     def save(self) -> Texts:
         """Returns the numbers that have to travel."""
-        saved = {label: text for label, number in self._numbers.items() if (text := number.save()) is not None}
-        if self and self._first_rates is not None and (self._rates_travel or self._rates.are_set_by_hand()):
+        if not self:
+            return {}
+        with self._frames:
+            saved = {label: text for label, x in self._numbers.items() if (text := x.save()) is not None}
+        if self._first_rates is not None and (self._rates_travel or self._rates.are_set_by_hand()):
             rates = self._rates.of_loop()
             self._rates_travel = self._rates_travel or rates != self._first_rates
             if self._rates_travel:
