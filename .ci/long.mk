@@ -82,7 +82,7 @@ long-simulations: ## the simulations, with planted faults
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
 LAUNCHER_MODULES = test_machines% test_launchers test_run test_run_lost_store test_shared_worker test_hangs test_drill test_last_leader
 RESEARCH_MODULES = test_loss% $(EXAMPLE_MODULES)
-LOOP_MODULES = test_conformance test_differential test_shared_draws
+LOOP_MODULES = test_conformance test_differential test_launched_draws test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long
 
 long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next four do

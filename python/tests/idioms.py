@@ -1,26 +1,10 @@
 """Writes small training scripts from a table of idioms, each once for plain torch and once for a job."""
 
 import random
-from typing import NamedTuple
+
+from habits import HABITS, RATE, Idiom
 
 EPOCHS, SIZE, RANKS = 3, 4, 2
-
-
-class Idiom(NamedTuple):
-    """Lines for the places of `SCRIPT`. A line that begins with `job:` or `torch:` is only in that script."""
-
-    model: str = ""  # changes the model before the optimizer is made
-    optimizer: str = ""  # makes `inner`, or adds to the `options` of wrap
-    setup: str = ""
-    epoch_start: str = ""
-    before_forward: str = ""
-    after_backward: str = ""  # runs for each rank
-    before_step: str = ""
-    after_step: str = ""
-    epoch_end: str = ""
-    says: str = ""  # a message that every run must print, in place of torch's result
-    may_say: str = ""  # a message that excuses another result after a kill
-
 
 EMA = "model.ema = copy.deepcopy(model.head).requires_grad_(False)"
 EMA_UPDATE = "for e, p in zip(model.ema.parameters(), model.head.parameters()): e.data.mul_(0.8).add_(p.data, alpha=0.2)"
@@ -39,7 +23,7 @@ TABLE = {
                           optimizer="critic = optim.SGD(model.critic.parameters(), lr=0.1); trained = trained[:-2]; inner = [optim.SGD(trained, lr=0.05)]",
                           setup="job: critic = tributary.wrap(model.critic, critic, job + '-critic', recompute=False, **common)",
                           after_backward="job: critic.record(examples=sum(sizes[-ACCUMULATE:]))",
-                          after_step="critic.step(); critic.zero_grad()", may_say="share a loop"),
+                          after_step="critic.step(); critic.zero_grad()"),
     },
     "scheduler": {
         "none": Idiom(),
@@ -49,8 +33,7 @@ TABLE = {
         "before each epoch": Idiom(setup="by_epoch = lr.ExponentialLR(inner[0], 0.7)", epoch_start="by_epoch.step()"),
         "per step and per epoch": Idiom(setup="by_step, by_epoch = lr.ExponentialLR(inner[0], 0.95), lr.MultiStepLR(inner[0], [1, 2], 0.5)",
                                         after_step="by_step.step()", epoch_end="by_epoch.step()"),
-        "plateau": Idiom(setup="plateau = lr.ReduceLROnPlateau(inner[0], factor=0.5, patience=0, threshold=0.9)", epoch_end="plateau.step(validate(model))",
-                         may_say="ReduceLROnPlateau lacks"),
+        "plateau": Idiom(setup="plateau = lr.ReduceLROnPlateau(inner[0], factor=0.5, patience=0, threshold=0.9)", epoch_end="plateau.step(validate(model))"),
         "by hand": Idiom(epoch_start="inner[0].param_groups[0]['lr'] = 0.01 / (1 + epoch)"),
     },
     "clipping": {
@@ -68,15 +51,14 @@ TABLE = {
         "assigned anew": Idiom(model="model.norm = Centre(torch.zeros(6))"),
         "dropout": Idiom(model="model.norm = nn.Dropout(0.3)"),
         "set for each epoch": Idiom(epoch_start="model.temperature.fill_(1 + epoch / 4)"),
-        "shaped by the first pass": Idiom(model="model.norm = Centre(None)", says="buffer norm.mean"),
+        "shaped by the first pass": Idiom(model="model.norm = Centre(None)", refused="buffer-changes"),
     },
     "freezing": {
         "none": Idiom(),
         "a layer": Idiom(model="model.body.requires_grad_(False)"),
-        "average, stored": Idiom(model=EMA, optimizer="options['store'] = model.ema", after_step=EMA_UPDATE, may_say="store= may lack"),
-        "teacher, stored": Idiom(model=EMA + "; model.teaches = True", optimizer="options['store'] = model.ema", after_step=EMA_UPDATE,
-                                 may_say="store= may lack"),
-        "average": Idiom(model=EMA, after_step=EMA_UPDATE, says="store="),
+        "average, stored": Idiom(model=EMA, optimizer="options['store'] = model.ema", after_step=EMA_UPDATE),
+        "teacher, stored": Idiom(model=EMA + "; model.teaches = True", optimizer="options['store'] = model.ema", after_step=EMA_UPDATE),
+        "average": Idiom(model=EMA, after_step=EMA_UPDATE, refused="frozen-changes"),
     },
     "saving": {
         "none": Idiom(),
@@ -92,8 +74,6 @@ TABLE = {
     },
     "zero_grad": {"none": Idiom(after_step="opt.zero_grad(set_to_none=True)"), "zeros": Idiom(after_step="opt.zero_grad(set_to_none=False)")},
 }
-
-RATE = "inner[0].param_groups[0]['lr']"
 
 # Loops whose state a restart loses. Where the state is called `kept`, store=kept mends the loop.
 HIDDEN = {
@@ -217,6 +197,7 @@ torch: with torch.autocast('cpu', enabled={whole}, cache_enabled=False):
             job: may_die(opt, 'after')
             {after_step}
         {epoch_end}
+{end}
 """
 
 TENTH = "if leads() and version() in (10, 12, 18): save(version(), {})"  # Step 12 begins an epoch.
@@ -271,22 +252,39 @@ LOOPS = {
 }
 
 
+def idiom_of(kind, name):
+    return {**TABLE, **HABITS}[kind][name]
+
+
+def fits(names):
+    """Reports whether some idioms make a script."""
+    idioms = [idiom_of(kind, name) for kind, name in names.items()]
+    if not names["loop"].startswith("epochs") and any(idiom.epoch_start or idiom.epoch_end for idiom in idioms):
+        return False
+    return all(names[kind] in allowed for idiom in idioms for kind, allowed in idiom.needs.items())
+
+
 def draw(seed):
-    """Returns the name of one idiom of each kind. Idioms that end in a message are drawn less often."""
+    """Returns the name of one idiom of each kind. Idioms that may be refused are drawn less often."""
     rng = random.Random(seed)
     loop = rng.choice(list(LOOPS))
-    while True:
-        names = {kind: rng.choices(list(of), [0.2 if idiom.says else 1 for idiom in of.values()])[0] for kind, of in TABLE.items()}
-        names["loop"] = loop
-        idioms = [TABLE[kind][name] for kind, name in names.items()]
-        if names["loop"].startswith("epochs") or not any(idiom.epoch_start or idiom.epoch_end for idiom in idioms):
-            return names
+
+    def choose(of):
+        return rng.choices(list(of), [0.07 if idiom.refused else 1 for idiom in of.values()])[0]
+
+    while not fits(names := {**{kind: choose(of) for kind, of in TABLE.items()}, "loop": loop}):
+        pass
+    for kind, of in HABITS.items():
+        while not fits(names := {**names, kind: choose(of)}):
+            pass
+    return names
 
 
 def script(names, side, more=Idiom()):
     """Returns the source of a script. `side` is `job` or `torch`."""
-    idioms, accumulate = [TABLE[kind][name] for kind, name in names.items()] + [more], names["accumulate"]
-    fields = {"accumulate": accumulate, "epochs": LOOPS[names["loop"]].format(size=SIZE, accumulate=accumulate),
+    idioms, accumulate = [idiom_of(kind, name) for kind, name in names.items()] + [more], names["accumulate"]
+    epochs = LOOPS[names["loop"]].format(size=SIZE, accumulate=accumulate)
+    fields = {"accumulate": accumulate, "epochs": epochs.replace(", seed=5", "") if names.get("seeding") == "loader without a seed" else epochs,
               "whole": names["autocast"] == "whole loop", "forward": names["autocast"] in ("forward", "whole loop")}
     lines = []
     for template in SCRIPT.splitlines():
@@ -299,4 +297,6 @@ def script(names, side, more=Idiom()):
             only, _, rest = text.partition(": ")
             if only not in ("job", "torch") or only == side:
                 lines.append(indent + (rest if only == side else text))
+    if names.get("scope") == "function":
+        lines = ["def main():", "    global data, epoch, model, opt", *(f"    {line}" for line in lines), "main()"]
     return "\n".join(line for line in lines if line.strip())

@@ -1,7 +1,8 @@
-"""Drawn training scripts give the result of plain torch, with two processes and after a kill, or print the expected message.
+"""Drawn training scripts give the result of plain torch, with two processes and after a kill, or are refused.
 
-Each draw runs three times: as a job, as a job with a kill, and in plain torch on the batches that the job has logged. Processes are
-forked from this one, which has imported torch. TRIBUTARY_DRAWS="0:20 82" chooses the seeds; TRIBUTARY_SOAK=1 runs 300.
+Each draw runs three times: as a job, as a job with a kill, and in plain torch on the batches that the job has logged. Its weights and
+saved files must agree, and no warning excuses a difference. Processes are forked from this one, which has imported torch.
+TRIBUTARY_DRAWS="0:20 82" chooses the seeds; TRIBUTARY_SOAK=1 runs 300.
 """
 
 import contextlib
@@ -14,6 +15,7 @@ import logging
 import os
 import pathlib
 import random
+import re
 import signal
 import tempfile
 import traceback
@@ -33,6 +35,9 @@ torch.set_num_threads(1)
 optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds
 TOLERANCE = 1e-5
 BFLOAT16_TOLERANCE = 2e-3  # weights that differ in their last bit may round to different bfloat16 numbers
+# What a sound script may hear. The state of mixed rules stays on the servers.
+NEWS = ("resuming at step|changes steps from|every process runs the optimizer|has already finished|evaluation is not divided|and this loop ends|"
+        "state_dict.. is without optimizer state")
 
 
 class Centre(nn.Module):
@@ -142,11 +147,14 @@ class Run:
     With the steps `drill`, this class plays the launcher's part of --drill, and `differs` has its message.
     """
 
-    def __init__(self, case, job, kill=None, drill=None, processes=idioms.RANKS):
+    def __init__(self, case, job, kill=None, drill=None, processes=idioms.RANKS, launch=0):
         self.case, self.job, self.kill, self.drill, self.processes = case, job, kill, drill, processes
         self.differs = ""
         self.folder = pathlib.Path(case.folder, job)
-        self.folder.mkdir()
+        self.folder.mkdir(exist_ok=launch > 0)
+        self.launch = launch
+        for file in self.folder.glob("*.result"):
+            file.unlink()
         self.running = {self.start(i, first=True): i for i in range(processes)}
         self.kills = 0
         self.away = set()  # the processes that wait for their restart
@@ -157,6 +165,7 @@ class Run:
                 os.kill(pid, signal.SIGKILL)
                 os.waitpid(pid, 0)
         self.said = "\n".join(self.read("said"))
+        self.refusals = self.read("refused")
 
     def read(self, kind):
         return [json.loads(line) for file in sorted(self.folder.glob(f"*.{kind}")) for line in file.read_text().splitlines()]
@@ -185,7 +194,7 @@ class Run:
                 elif (self.folder / "differs").exists():
                     self.differs = (self.folder / "differs").read_text()
                     return True
-                elif status:
+                elif status and not self.read("refused"):
                     raise AssertionError("".join(self.read("error")))
                 else:
                     (self.folder / "exited").touch()
@@ -207,6 +216,9 @@ class Run:
                 os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})
             self.train(index, first)
             os._exit(0)
+        except tributary.Refused as e:
+            self.write("refused", str(e))
+            os._exit(1)
         except BaseException:
             self.write("error", traceback.format_exc())
             os._exit(1)
@@ -221,9 +233,9 @@ class Run:
 
         def watched(opt, batches):
             for x, numbers in batches:
-                if self.kill is None:
+                if self.kill is None or self.case.has_random_order:
                     self.write("batch", [*reversed(opt.unit), names.get("epoch"), torch.initial_seed(), numbers.tolist()])
-                elif first and index not in self.kill[0] and opt.version == self.kill[1] + 1:  # leaves steps for the restarted process
+                if self.kill and first and index not in self.kill[0] and opt.version == self.kill[1] + 1:  # leaves steps for the restarted process
                     with contextlib.suppress(TimeoutError):
                         until(lambda: self.read("back"), 0.5)
                 elif not first:
@@ -240,7 +252,7 @@ class Run:
 
         common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": self.processes}}
         names = {"job": self.job, "common": common, "watched": watched, "may_die": may_die, "sizes": [], "ACCUMULATE": self.case.names["accumulate"]}
-        names["save"] = self.save
+        names.update(save=self.save, launch=self.launch, leave=lambda: (names["opt"].close(), os._exit(0)))
         self.case.execute("job", names)
         if names["opt"].leads and names["opt"].session is not None:
             self.write("result", weights(names["model"]))
@@ -260,19 +272,28 @@ class Case:
     def __init__(self, seed, nats, folder, more=None):
         self.seed, self.nats, self.folder, self.names = seed, nats, folder, idioms.PLAIN if more else idioms.draw(seed)
         self.more = more or idioms.Idiom()
+        self.has_source = more is None  # Without it the job finds no numbers, and a loop's hidden state stays hidden.
+        self.has_random_order = self.names.get("seeding") == "loader without a seed"
         self.saved = {}  # by the script for plain torch
         n = self.names["examples"]
         self.data = torch.utils.data.TensorDataset(torch.randn(n, 4, generator=torch.Generator().manual_seed(seed)), torch.arange(n))
         self.epoch = tributary.epoch_steps(n, idioms.SIZE, idioms.RANKS, accumulate=self.names["accumulate"], drop_last="drop_last" in self.names["loop"])
         self.steps = idioms.EPOCHS * self.epoch
 
+    def script(self, side):
+        return idioms.script(self.names, side, self.more)
+
     def execute(self, side, names):
         names.update(torch=torch, nn=nn, optim=optim, lr=optim.lr_scheduler, copy=copy, io=io, tributary=tributary, data=self.data, steps=self.steps, Net=Net,
                      Centre=Centre, validate=validate, own_batches=own_batches, Together=Together, data_parallel=data_parallel,
                      State=State, gc=gc, random=random, itertools=itertools, keepers=keepers, SCORES=keepers.SCORES)
+        text, path = self.script(side), "<script>"
+        if self.has_source:
+            names["__name__"], path = "__main__", f"{self.folder}/{side}-{self.seed}-{os.getpid()}.py"
+            pathlib.Path(path).write_text(text)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # of torch, about a scheduler that steps first
-            exec(idioms.script(self.names, side, self.more), names)
+            exec(compile(text, path, "exec"), names)
 
     def plain(self, log):
         """Returns the weights of plain torch on the logged batches."""
@@ -285,6 +306,7 @@ class Case:
                 if not opt.stopped:
                     yield epoch, ([list(batches.items()) for batches in units[unit].values()] for unit in steps if not opt.stopped)
 
+        self.saved = {}
         names = {"replay": replay, "save": lambda name, values: self.saved.update({str(name): numbers_in(values)})}
         self.execute("torch", names)
         return weights(names["model"])
@@ -293,31 +315,58 @@ class Case:
         rng, stopping = random.Random(f"kill {self.seed}"), self.names["stopping"]
         last = {"by the leader": 2 * self.epoch, "at a step": 4}.get(stopping, self.steps)
         step, side = rng.randrange(last), rng.choice(["before", "after"])
-        return rng.choice([(0,), (1,), (0, 1)]), step, side
+        return rng.choice([(0,), (1,), (0, 1), ("leader",)]), step, side
+
+    def run(self, job, kill=None):
+        """Runs all launches of the script, and returns the last one."""
+        run = Run(self, f"{job}-{self.seed}", kill)
+        if self.names.get("launches", "one") != "one" and not run.refusals:
+            kills = run.kills
+            run = Run(self, run.job, kill and (() if kills else kill[0], *kill[1:]), launch=1)
+            run.kills += kills
+        return run
+
+    def compare(self, run):
+        """Compares the weights and the files of a run with those of plain torch, and returns the largest difference."""
+        results, plain = run.read("result"), self.plain(run.read("batch"))
+        assert len(results) == 1, "one process must lead at the end"
+        assert run.saved().keys() == self.saved.keys(), f"the files are {sorted(run.saved())}, and torch has {sorted(self.saved)}"
+        pairs = {"the model": (results[0], plain), **{f"the file {name}": (x, self.saved[name]) for name, x in run.saved().items()}}
+        gap, name = max((abs(a - b), name) for name, pair in pairs.items() for a, b in zip(*pair))
+        assert gap <= (BFLOAT16_TOLERANCE if self.names["autocast"] in ("forward", "whole loop") else TOLERANCE), f"{name} is {gap:.1e} from torch"
+        return gap
+
+    def is_refused(self, run):
+        for refusal in run.refusals:
+            assert any(f'allow=["{finding}"]' in refusal for finding in findings_of(self.names)), refusal
+        return bool(run.refusals)
 
     def check(self):
         """Returns what the draw has shown, or raises AssertionError."""
-        chosen = [idioms.TABLE[kind][name] for kind, name in self.names.items()]
-        calm, killed = Run(self, f"calm-{self.seed}"), Run(self, f"killed-{self.seed}", self.draw_kill())
-        assert killed.kills, "no process was killed"
-        results = calm.read("result"), killed.read("result")
-        assert [len(of) for of in results] == [1, 1], "one process must lead at the end"
-        expected = [idiom.says for idiom in chosen if idiom.says]
-        if expected:
-            assert all(text in calm.said for text in expected), f"want {expected} in: {calm.said}"
-            return "message"
-        advice = [line for line in calm.said.splitlines() if line.startswith("job '")]
-        alarms = [text for text in ("--drill", "changes the gradient", "differs between the ranks") if text in killed.said]
-        assert not alarms, killed.said
-        if (self.names["optimizer"], self.names["saving"]) == ("two optimizers", "checkpoint"):  # the state of mixed rules stays on the servers
-            assert "state_dict() is without optimizer state" in advice.pop()
+        calm = self.run("calm")
+        if self.is_refused(calm):
+            return "refused"
+        gap = self.compare(calm)
+        advice = [line for line in calm.said.splitlines() if line.startswith("job '") and not re.search(NEWS, line)]
         assert not advice, advice
-        gap = max(abs(a - b) for a, b in zip(results[0][0], self.plain(calm.read("batch"))))
-        assert gap <= (BFLOAT16_TOLERANCE if self.names["autocast"] in ("forward", "whole loop") else TOLERANCE), f"{gap:.1e} from torch"
-        if results[0] == results[1]:
-            return "equal" if gap <= TOLERANCE else "equal within bfloat16"
-        assert any(idiom.may_say and idiom.may_say in killed.said for idiom in chosen), f"the kill {killed.kill} changed the result: {killed.said}"
-        return "message after the kill"
+        killed = self.run("killed", self.draw_kill())
+        if self.is_refused(killed):
+            return "refused after the kill"
+        assert killed.kills, "no process was killed"
+        assert not re.search("--drill|changes the gradient|differs between the ranks", killed.said), killed.said
+        if self.names["optimizer"] == "two jobs":  # docs/guarantees.md excludes them.
+            return "equal without the kill"
+        if self.has_random_order:
+            self.compare(killed)
+        else:
+            assert killed.read("result") == calm.read("result"), f"the kill {killed.kill} has changed the model: {killed.said}"
+            assert killed.saved() == calm.saved(), f"the kill {killed.kill} has changed the files: {killed.said}"
+        return "equal" if gap <= TOLERANCE else "equal within bfloat16"
+
+
+def findings_of(names):
+    """Returns the findings for which a draw may be refused."""
+    return [finding for kind, name in names.items() for finding in idioms.idiom_of(kind, name).refused.split()]
 
 
 def seeds_in(text):
@@ -410,11 +459,11 @@ class Differential(unittest.TestCase):
     def test_sound_draws_pass_the_drill(self):
         for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:40" if SOAK else "0:6" if LONG else "0:2")):
             names = idioms.draw(seed)
-            if not any(idioms.TABLE[kind][name].says for kind, name in names.items()) and names["optimizer"] != "two jobs":
+            if not findings_of(names) and names["optimizer"] != "two jobs" and names["launches"] == "one":
                 with self.subTest(seed=seed, **names):
                     run = Run(self.case(seed), f"sound-{seed}", drill=[seed % 4])
-                    self.assertRegex(run.said, "may lack|ReduceLROnPlateau lacks" if run.differs else "computes the same", run.differs)
-                    self.assertNotIn("takeover", run.differs)
+                    self.assertEqual((run.differs, run.refusals), ("", []))
+                    self.assertIn("computes the same", run.said)
 
     def test_draws(self):
         seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if SOAK else "0:20" if LONG else "0:2 82 172")

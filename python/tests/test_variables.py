@@ -286,6 +286,23 @@ class Kept(Scripts):
                 self.launch(script)
         self.assertEqual([call.args[0] for call in validate.mock_calls], [1, 2, 3])
 
+    def test_second_job_makes_no_step_in_a_replay(self):
+        def script(opt, train):
+            critic, step = network(), 0
+            other = self.wrap(critic, f"critic-{job}", steps=12, ranks=1, recompute=False)
+            with contextlib.closing(other):
+                for x, _ in opt.loader(DATA, 4, seed=0):
+                    train(x)
+                    self.turn(other, critic, x * step / 10)
+                    step += 1
+            return flat(critic).tolist()
+
+        with warnings():
+            results = []
+            for job, crash_at in ("calm", None), ("restarted", 5), ("restarted", None):
+                results.append(self.launch(script, job, crash_at, ranks=1))
+        self.assertEqual(results[0][0], results[2][0])
+
     def test_mistakes_in_keep(self):
         def own_loop(opt, train):
             train(DATA[:4][0])
