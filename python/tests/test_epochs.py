@@ -272,10 +272,18 @@ class Epochs(Jobs):
             loader = opt.loader(data, 8)
             with self.assertRaisesRegex(TypeError, "opt.epochs"):
                 len(loader)
-            self.assertEqual([len(self.accumulated(opt, model, loader, 1)) for _ in range(3)], [2, 0, 0])
-        self.assert_warned(lines, "opt.epochs")
+            self.assertEqual(len(self.accumulated(opt, model, loader, 1)), 2)
+            with self.assertRaisesRegex(tributary.Refused, "would be empty.*opt.epochs.*second-pass"):
+                next(iter(loader))
+        self.assert_warned(lines)
 
-        opt = self.wrap(model, "epochs", steps=4)
+        opt = self.wrap(model, "short", steps=4)
+        epochs = opt.epochs(data, 4, seed=0)
+        self.accumulated(opt, model, (b for _, b in zip(range(1), next(epochs)[1])), 1)
+        with self.assertRaisesRegex(tributary.Refused, "left epoch 0 before its end.*Subset.*short-epoch"):
+            next(epochs)
+
+        opt = self.wrap(model, "epochs", steps=4, allow="short-epoch")
         with warnings() as lines:
             epochs = opt.epochs(data, 4, seed=0)
             self.accumulated(opt, model, (b for _, b in zip(range(2), next(epochs)[1])), 2)
@@ -283,7 +291,7 @@ class Epochs(Jobs):
             self.assertEqual((epoch, len(batches)), (0, 3))
             with self.assertRaisesRegex(tributary.Invalid, "made no step in epoch 0"):
                 next(epochs)
-        self.assert_warned(lines, "more than the 1 batches", "left epoch 0 before its end")
+        self.assert_warned(lines, "more than the 1 batches")
         for options, error in (({"accumulate": 0}, tributary.Invalid), ({"sampler": []}, TypeError), ({"drop_last": True}, tributary.Invalid)):
             with self.assertRaisesRegex(error, next(iter(options))):
                 opt.epochs(data, 32, seed=0, **options)

@@ -292,7 +292,7 @@ class StartAndEnd(Machines):
             self.forget_steps()
             self.completes(self.launch_all("--from", "fit.tar", *flags), ranks=3)
             self.assertEqual(min(self.pulled()), 20)
-        self.ends(self.launch_all("--from", "fit.tar"), 0)
+        self.ends(self.launch_all("--from", "fit.tar", "--accept-result"), 0)
         self.says(self.latest[2], "is not needed")
 
     def test_a_run_of_one_machine_grows_and_a_guest_joins(self):
@@ -313,7 +313,7 @@ class StartAndEnd(Machines):
         (self.dir / "slow-9").unlink()
         self.completes([*launchers, guest], ranks=3)
         self.says(self.unlisted(), "holds a run of several machines")
-        alone = self.unlisted("--machines", "localhost", "--port", str(self.free_ports()))
+        alone = self.unlisted("--machines", "localhost", "--port", str(self.free_ports()), "--accept-result")
         self.ends([alone], 0)
         self.assertIn("finished, step 40", self.command(0, "status", "fit"))
 

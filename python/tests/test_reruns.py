@@ -168,6 +168,15 @@ class Left(WithTarget):
         self.write("plan", "20 3")
         self.assertRegex(self.run_to_end("fit.py"), r"restart 1 of 3[\s\S]*end 200")
 
+    def test_job_without_a_step_does_not_replace_the_weights(self):
+        self.script(LOOP, start="")
+        self.write("plan", "0")
+        self.run_to_end("fit.py", code=1)
+        self.script(LOOP.replace("    opt = ", "    torch.nn.init.ones_(model.weight)\n    opt = "), start="")
+        self.write("plan", "2")
+        self.assertIn("other-start", self.run_to_end("fit.py", code=1))
+        self.run_to_end("--fresh", "fit.py")
+
 
 class OnCluster(WithCluster, WithTarget):
     def launch(self, *args, code=0, where="."):

@@ -234,13 +234,40 @@ class WithoutLauncher(WithJobs):
         for name, other in ("other-data", other_data), ("other-weights", {"frozen": 2.0}):
             self.new_job()
             self.train(until=2)
-            with self.assertRaisesRegex(tributary.Refused, f"has made its 2 steps.*--fresh.*{name}"):
+            with self.assertRaisesRegex(tributary.Refused, f"has made its .*--fresh.*{name}"):
                 self.train(**other)
             self.assertRegex(self.cluster.ps("status", self.job), r"\b2\b")
             for accepted in {"allow": [name]}, {"steps": 6}:
                 self.new_job()
                 self.train(until=2)
                 self.assertTrue(self.train(**other, **accepted))
+
+    def test_resume_with_other_files(self):
+        files = {"offset": 0}
+
+        class Files(torch.utils.data.Dataset):
+            def __init__(self, noise=None):
+                self.noise = noise
+
+            def __len__(self):
+                return 64
+
+            def __getitem__(self, i):
+                return torch.rand(1) + i + files["offset"] + (self.noise.random() * 50 if self.noise else 0),
+
+        self.train(Files(), until=1)
+        self.train(Files(), until=2)
+        files["offset"] = 100
+        with self.assertRaisesRegex(tributary.Refused, "with another batch than this script reads.*more steps.*other-data"):
+            self.train(Files())
+        self.new_job()
+        self.train(Files(), until=2)
+        files["offset"] = 0
+        self.assertTrue(self.train(Files(), steps=6))
+        for noise in random.Random, lambda: type("Hidden", (), {"random": staticmethod(random.Random().random)})():
+            self.new_job()
+            self.train(Files(noise()), until=2)
+            self.assertTrue(self.train(Files(noise())))
 
     def test_restart_in_the_second_stage(self):
         def stages(until):

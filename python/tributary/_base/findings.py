@@ -21,11 +21,12 @@ FINDINGS = {
     ),
     "overflows": ("A `GradScaler` has dropped 50 gradients of one rank in a row.", "The job trains without them."),
     "same-batches": ("A loop draws its own batches, and another process draws the same ones.", "Both count."),
-    "second-pass": ("The loop iterates over an epoch's batches again.", "That pass is empty."),
+    "second-pass": ("The loop iterates over an epoch's or a finished job's batches again.", "That pass is empty."),
     "shifting-index": (
         "The index of `enumerate(batches)` decides on `step()` or on a learning rate.",
         "A restart or a takeover changes the result.",
     ),
+    "short-epoch": ("The loop leaves an epoch early, and asks for the next.", "It gets the rest of that epoch."),
     "step-in-backward": ("`step()` runs within `backward()`, before all gradients exist.", "Each call is a step."),
     "sync-batch-norm": (
         "The model has a `SyncBatchNorm`, and the job has several ranks.",
@@ -43,6 +44,10 @@ FINDINGS = {
     "other-data": (
         "A process has another data set, batch size, seed or sampler than the others, or than before a restart.",
         "Each process takes its ranks' batches from its own data.",
+    ),
+    "other-start": (
+        "An earlier launch has made the job with other weights, and has made no step.",
+        "The job starts from the earlier weights.",
     ),
     "other-weights": (
         "A process has other frozen weights than the others, or than before a restart.",

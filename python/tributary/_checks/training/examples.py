@@ -3,7 +3,7 @@
 import itertools
 import os
 import zlib
-from typing import Any, Iterator
+from typing import Any, Iterator, Mapping
 
 import numpy as np
 import torch
@@ -25,6 +25,11 @@ def digest_of_examples(dataset: Any) -> str:
         for row in scattered(len(column), ROWS):
             digest = zlib.crc32(_sample(column[int(row)], 2), digest)
     return f"{digest:08x}"
+
+
+def digest_of_batch(batch: Any) -> str:
+    """Returns a few letters that follow from a sample of a batch's values."""
+    return f"{zlib.crc32(_sample(dict(batch) if isinstance(batch, Mapping) else batch, 3)):08x}"
 
 
 def _columns(dataset: Any, depth: int) -> Iterator[Any]:

@@ -20,6 +20,7 @@ from .gradient_check import GradientCheck
 from .group_gradients import GroupGradients
 from .habits import EvaluatedWeights, Habits, UnseededUnits
 from .integers import ConstantBase, LargeIntegers
+from .last_batch import LastBatch
 from .mixing import Mixing
 from .outsiders import Outsiders
 from .overflows import Overflows
@@ -39,6 +40,7 @@ class LoopChecks(Check):
     ) -> None:
         self.backward_steps = BackwardSteps(member, tensors)
         self.program = SameProgram(member, notes)
+        self.last_batch = LastBatch(member, notes)
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
         self.streams = CoarseState(member, description)

@@ -5,7 +5,7 @@ from typing import Callable, Iterable
 
 import torch
 
-from ..._base import launchers
+from ..._base import launchers, run_folder
 from ..._base.arguments import launcher_workers
 from ..._base.guard import guarded
 from ..._loop.description import JobDescription
@@ -16,7 +16,7 @@ from .check import Check, UnguardedCheck
 
 
 class EarlierStart(UnguardedCheck):
-    """Warns if an earlier script made the job with other values, and took no step.
+    """Objects if an earlier script made the job with other values, and took no step.
 
     Only the process with rank 0 checks this. The others may differ just because they have no common seed.
     """
@@ -30,6 +30,12 @@ class EarlierStart(UnguardedCheck):
         if not self._member.due.pulls and work.step == 0 and not work.phase and 0 in work.ranks:
             self._compare()
 
+    def _is_of_earlier_launch(self) -> bool:
+        """Reports whether that is known, and the job's creator had this process's seed, and so should agree with it."""
+        is_alone = os.environ.get("TRIBUTARY_RUN") == "own" and not os.environ.get("TRIBUTARY_RUN_MACHINES")
+        is_new = run_folder.has_happened("makes", self._member.job)
+        return is_alone and not is_new and self._member.seed == torch.initial_seed()
+
     @torch.no_grad()
     def _compare(self) -> None:
         member = self._member
@@ -38,6 +44,12 @@ class EarlierStart(UnguardedCheck):
         same = self._tensors.match_work()
         if member.session is None:
             return
+        if not same and self._is_of_earlier_launch():
+            member.refuse(
+                "other-start",
+                f"job {member.job!r} would start from the weights of an earlier launch, and not from this script's: "
+                "it has made no step, so start over with --fresh",
+            )
         alone = launcher_workers(member.site.size) == 1  # Otherwise another process may just have made the job.
         if (not same and alone) or self._given_updates not in (0, member.session.before):
             member.warn(
