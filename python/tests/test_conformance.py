@@ -114,11 +114,6 @@ class Seeds(unittest.TestCase):
                 log = self.runner.job(self.folder() / "run", options).log
                 self.assertEqual(log.count(text), 1, log)
 
-    def test_trainer_says_what_it_does_not_honour(self):
-        runs = self.check("hf:9", ask="should_epoch_stop", subclass="clipping")
-        for text in "should_epoch_stop has no effect", "set should_training_stop", "Clipping._clip_grad_norm does not run":
-            self.assertEqual(runs["undisturbed"].log.count(text), 1, runs["undisturbed"].log)
-
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""
         runs = self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),

@@ -359,6 +359,28 @@ class HuggingFace(unittest.TestCase):
         trainer.train()
         self.assertEqual(logged(trainer, "loss"), {2: torch.inf})
 
+    def test_what_the_job_cannot_honour_is_refused(self):
+        class Clipping(Trainer):
+            def _clip_grad_norm(self, model):
+                return super()._clip_grad_norm(model)
+
+        class Loading(Trainer):
+            def _load_optimizer_and_scheduler(self, checkpoint):
+                pass
+
+        class EndsEpoch(transformers.TrainerCallback):
+            def on_step_end(self, args, state, control, **_):
+                control.should_epoch_stop = True
+
+        for finding, cls, callbacks in ("skipped-method", Clipping, []), ("epoch-stop", Loading, [EndsEpoch()]):
+            def train(job, **options):
+                return cls(llama.llama(), llama.arguments(self.dir / job, max_steps=2, save_strategy="no"), train_dataset=llama.examples(),
+                           data_collator=llama.collate, callbacks=callbacks, job=job, job_options=options).train()
+
+            with self.assertRaisesRegex(tributary.Refused, finding):
+                train(finding)
+            self.assertEqual(train(f"allowed-{finding}", allow=[finding]).global_step, 2)
+
     def test_loss_that_ignores_the_token_count(self):
         class Ignores(Trainer):
             def compute_loss(self, model, inputs, num_items_in_batch=None):
@@ -471,15 +493,11 @@ class HuggingFace(unittest.TestCase):
         self.assertIn("continues at step 2 without the state of Steers", advised)
 
     def test_overrides_that_do_not_run(self):
-        from tributary.hf._subclasses import warn_of_skipped_methods
+        from tributary.hf._subclasses import skipped_methods
 
         def overriding(base, *names, **methods):
             methods.update({name: lambda *_: None for name in names})
-            trainer = object.__new__(adopt(type("Own", (base,), methods)))
-            trainer.job = self.job
-            with mock.patch("tributary._base.once.log") as log:
-                warn_of_skipped_methods(trainer)
-            return [call.args[3] for call in log.warning.call_args_list]
+            return skipped_methods(object.__new__(adopt(type("Own", (base,), methods))))
 
         running = "training_step", "compute_loss", "get_batch_samples", "create_optimizer", "_get_train_sampler", "_save_checkpoint", "log"
         self.assertEqual(overriding(transformers.Seq2SeqTrainer, *running), [])

@@ -127,8 +127,10 @@ class Ported(Launch):
         with self.assertNoLogs("tributary"):
             self.fit(lit.Module(), "unaware")
         with self.assertLogs("tributary") as logs:
-            self.fit(lit.Module(at=lambda module: module.trainer.world_size), "aware", sync_batchnorm=True)
-        self.assertRegex("\n".join(logs.output), "^.*sync_batchnorm.*\n.*world_size is 1.*$")
+            self.fit(lit.Module(at=lambda module: module.trainer.world_size), "aware")
+        self.assertRegex("\n".join(logs.output), "^.*world_size is 1.*$")
+        with self.assertRaisesRegex(tributary.Refused, "sync_batchnorm.*GroupNorm"):
+            self.fit(lit.Module(), "synchronized", sync_batchnorm=True)
 
     @needs_lightning
     def test_lightning_unscales_for_a_fused_optimizer(self):

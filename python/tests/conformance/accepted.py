@@ -136,14 +136,6 @@ def killed_after_the_end(d, run):
     return d.kind == "status" and d.got == 1 and "after the job had ended: signal: killed" in run.log
 
 
-def epoch_goes_on(d, run):
-    return not run.failure and d.role != "run" and "should_epoch_stop has no effect" in run.log
-
-
-def skipped_method(d, run):
-    return d.kind == "lacks" and f".{d.place} does not run" in run.log
-
-
 def repeated_step(d, run):
     if d.role != "survivor":
         return False
@@ -225,14 +217,12 @@ ROWS = [
         "Every step has all of its batches. Under DDP, an epoch ends with a shorter step if the gradient accumulation does "
         "not divide its length."),
     Row("hf", unclipped, "The gradient's norm is logged only if the job clips gradients."),
-    Row("hf", epoch_goes_on, "`should_epoch_stop` has no effect, because the step determines the epoch. A warning says so."),
     Row("hf", leaders_request,
         "A log, evaluation or save that only the leader requests, as in `on_evaluate`, does not reach callbacks with "
         "`in_every_process` in the other processes. A warning names the callback that requests it."),
     Row("hf", lost_optimizer_state,
         "If a callback ends the training at the very step to which the job has just rolled back, that step's checkpoint may "
         "lack the optimizer's state. A warning says so."),
-    Row("hf", skipped_method, "A subclass's method does not run if only the original training loop calls it. A warning names it."),
     Row("lightning", whole_validation,
         "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
     Row("lightning", unsynced, "`sync_dist` has no effect: the values that `training_step` logs cover only rank 0."),

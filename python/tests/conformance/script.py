@@ -105,11 +105,6 @@ def hf():
         def evaluate(self, *args, **kwargs):
             return {**super().evaluate(*args, **kwargs), "eval_more": 1.0}
 
-    class Clipping(transformers.Trainer):
-        def _clip_grad_norm(self, model):
-            see("_clip_grad_norm", self.state)
-            return super()._clip_grad_norm(model)
-
     def see(name, state, **more):
         record(name, state.global_step, state.is_world_process_zero, epoch=state.epoch, history=len(state.log_history),
                best=[state.best_metric, state.best_model_checkpoint], counted=getattr(recorder, "epochs", None), **more)
@@ -146,7 +141,7 @@ def hf():
         save_total_limit=c["limit"], load_best_model_at_end=c["best"], disable_tqdm=not c["bar"],
         metric_for_best_model=None if c["eval"] == "no" else "score",
         train_sampling_strategy="sequential" if c["data"] == "ordered" else "random")
-    subclasses = {"penalty": Penalty, "logging": Logging, "seq2seq": transformers.Seq2SeqTrainer, "clipping": Clipping}
+    subclasses = {"penalty": Penalty, "logging": Logging, "seq2seq": transformers.Seq2SeqTrainer}
     cls = subclasses.get(c["subclass"], transformers.Trainer)
     options = {}
     if IS_JOB:

@@ -6,6 +6,7 @@ from ..errors import Invalid, Refused
 
 # By name, what the script does, and what happens if it allows that. The Python reference prints this table.
 FINDINGS = {
+    "epoch-stop": ("A callback of a `Trainer` sets `should_epoch_stop` alone.", "The epoch goes on."),
     "evaluated-weights": ("`step()` follows `opt.eval()` without `opt.train()`.", "The gradient counts as it is."),
     "different-writes": (
         "Ranks or processes write different values to a parameter, or to a tensor of `store=` between two steps.",
@@ -27,9 +28,10 @@ FINDINGS = {
         "A restart or a takeover changes the result.",
     ),
     "short-epoch": ("The loop leaves an epoch early, and asks for the next.", "It gets the rest of that epoch."),
+    "skipped-method": ("A `Trainer` overrides a method that only the original loop calls.", "It does not run."),
     "step-in-backward": ("`step()` runs within `backward()`, before all gradients exist.", "Each call is a step."),
     "sync-batch-norm": (
-        "The model has a `SyncBatchNorm`, and the job has several ranks.",
+        "The model has a `SyncBatchNorm`, or Lightning `sync_batchnorm=True`, and the job has several ranks.",
         "It normalizes over one rank's batch.",
     ),
     "rank-clipping": (

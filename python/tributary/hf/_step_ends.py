@@ -132,11 +132,10 @@ class StepEnds:
         if last or stops or step % trainer._epoch_steps == 0:
             yield "on_epoch_end"
         elif trainer.control.should_epoch_stop:
-            self._warn.in_launch(
-                f"should_epoch_stop {trainer.job}",
-                "job %r: should_epoch_stop has no effect, because the job's step determines the epoch: "
+            trainer._refuse(
+                "epoch-stop",
+                f"job {trainer.job!r}: a callback has set should_epoch_stop, but the job's step determines the epoch: "
                 "set should_training_stop to end the training, or shorten the data set",
-                trainer.job,
             )
 
     def _end_with(self, event: str) -> None:

@@ -8,9 +8,9 @@ from typing import Any, Callable, Iterator, Optional
 import torch
 import transformers
 
+from .._base.findings import Refusals
 from .._base.guard import guarded
 from .._base.inspection import words_in
-from .._base.once import WarnOnce
 from ..errors import Invalid
 
 log = logging.getLogger("tributary")
@@ -57,21 +57,26 @@ def _reached(classes: tuple[type, ...], names: set[str], without: object = None)
 
 
 @guarded
-def warn_of_skipped_methods(trainer: Any) -> None:
+def skipped_methods(trainer: Any) -> list[str]:
     """Names the overrides of methods that only the training loop of the installed transformers calls."""
     base = transformers.Trainer
     of_loop = _reached((base,), {"_inner_training_loop"})
     running = _reached(type(trainer).__mro__, set(ENTRIES), without=base._inner_training_loop)
-    for name in sorted(of_loop - running):
-        if inspect.isfunction(vars(base).get(name)) and overrides(trainer, name):
-            WarnOnce().in_launch(
-                f"skipped {name} {trainer.job}",
-                "job %r: %s.%s does not run, because the job has its own training loop: "
-                "move its code into training_step or a callback",
-                trainer.job,
-                type(trainer).__name__,
-                name,
-            )
+    return sorted(
+        name for name in of_loop - running if inspect.isfunction(vars(base).get(name)) and overrides(trainer, name)
+    )
+
+
+def refuse_skipped_methods(trainer: Any, refuse: Refusals, has_checkpoint: bool) -> None:
+    """Refuses a subclass some of whose code would not run. Without a checkpoint, no loop loads one."""
+    for name in skipped_methods(trainer) or ():
+        if name.startswith("_load_") and not has_checkpoint:
+            continue
+        refuse(
+            "skipped-method",
+            f"job {trainer.job!r}: {type(trainer).__name__}.{name} would not run, because the job has its own training "
+            "loop: move its code into training_step or a callback",
+        )
 
 
 def refuse_own_state(trainer: transformers.Trainer) -> None:

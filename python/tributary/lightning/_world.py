@@ -1,17 +1,14 @@
 """What a Lightning script learns about its rank and its world, in which Lightning itself sees one process."""
 
 import contextlib
-import logging
 import os
 import sys
 from typing import Any, Callable, Iterator
 
-from .._base.guard import guarded
+from .._base.findings import Refusals
 from .._frameworks.main_process import Role, set_rank
 from .._launch.barrier import Barrier
 from .._launch.leading import leads_late
-
-log = logging.getLogger("tributary")
 
 
 class SetupLead:
@@ -100,12 +97,11 @@ def note_saved_config(trainer: Any, is_first: bool, is_resumed: bool) -> None:
                 callback.already_saved |= os.path.isfile(os.path.join(trainer.log_dir, callback.config_filename))
 
 
-@guarded
-def warn_of_batch_norm(trainer: Any, job: str, ranks: int) -> None:
-    """Warns of `sync_batchnorm` if the job has several ranks."""
+def refuse_batch_norm(trainer: Any, job: str, ranks: int, refuse: Refusals) -> None:
+    """Refuses `sync_batchnorm` if the job has several ranks."""
     if ranks > 1 and trainer._accelerator_connector._layer_sync is not None:
-        log.warning(
-            "job %r: sync_batchnorm=True has no effect, and each rank normalizes over its own batch: "
+        refuse(
+            "sync-batch-norm",
+            f"job {job!r}: with sync_batchnorm=True each rank would still normalize over its own batch: "
             "leave it out, and use larger batches or GroupNorm",
-            job,
         )
