@@ -8,7 +8,7 @@ import unittest
 import numpy as np
 
 import tributary
-from cluster import PS
+from cluster import PS, long
 from listed import Machines
 from test_arguments import WithCluster
 from test_run import Launch
@@ -176,6 +176,19 @@ class Left(WithTarget):
         self.write("plan", "2")
         self.assertIn("other-start", self.run_to_end("fit.py", code=1))
         self.run_to_end("--fresh", "fit.py")
+
+
+class LeftOnList(Machines):
+    @long
+    def test_all_launchers_end_and_the_same_command_continues(self):
+        self.prepare(2, shared=True)
+        self.script(LOOP, start="")
+        for plan, text in ("5", "stopped at step"), ("-1", "finished after 200 steps"):
+            (self.home(0) / "plan").write_text(plan)
+            launchers = self.launch_all("--until-finished")
+            self.ends(launchers, 0)
+            for launcher in launchers:
+                self.says(launcher, text)
 
 
 class OnCluster(WithCluster, WithTarget):
