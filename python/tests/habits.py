@@ -34,7 +34,7 @@ LOADS = {"loop": ["epochs", "epochs, drop_last", "epochs, in order", "loader"]}
 ONE_JOB = {"optimizer": ["sgd", "adamw with groups", "rmsprop", "two optimizers"]}
 PLAIN_UPDATE = {**ONE_JOB, "clipping": ["none", "of the mean", "in the loop", "of values"]}  # The optimizer can run in the workers.
 SHRINK = "model.head.weight.data.mul_(0.97)"
-LEAVE = "job: if launch == 0 and {}: leave()"
+LEAVE = "job: if launch == 0 and not opt.ended and {}: leave()"
 
 HABITS = {
     "scope": {"module": Idiom(), "function": Idiom()},

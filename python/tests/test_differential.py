@@ -320,7 +320,8 @@ class Case:
     def run(self, job, kill=None):
         """Runs all launches of the script, and returns the last one."""
         run = Run(self, f"{job}-{self.seed}", kill)
-        if self.names.get("launches", "one") != "one" and not run.refusals:
+        launches = self.names.get("launches", "one")
+        if not run.refusals and (launches == "extended" or (launches != "one" and not run.read("result"))):
             kills = run.kills
             run = Run(self, run.job, kill and (() if kills else kill[0], *kill[1:]), launch=1)
             run.kills += kills

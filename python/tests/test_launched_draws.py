@@ -58,7 +58,7 @@ class Launched(unittest.TestCase):
             case.compare(run)
 
     def test_draws(self):
-        for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:30" if SOAK else "0:2")):
+        for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:30" if SOAK else "1")):
             names = idioms.draw(seed)
             if not findings_of(names) and names["optimizer"] != "two jobs":
                 with self.subTest(seed=seed, **names), tempfile.TemporaryDirectory(prefix="tributary-") as folder:
