@@ -204,9 +204,10 @@ class Schedulers(Spot):
         self.ends(self.launch_all(), 1)
         self.arguments = "--fold", "0", "--log-dir", "other"
         launchers = self.launch_all()
-        self.ends(launchers, 0)
+        self.ends(launchers, 1)
         for launcher in launchers:
-            self.says(launcher, r"trained nothing: .*--job NAME.*--fresh\n\Z")
+            self.says(launcher, "has finished in an earlier launch.*--job NAME.*--fresh")
+            self.assertNotIn("got its model", launcher.output)
         for advice in ["--fresh"], ["--job", "second", "--dir", "runs/fit"]:
             self.forget_steps()
             self.completes(self.launch_all(*advice), ranks=2)

@@ -93,6 +93,7 @@ class Completed(WithTarget):
         self.run_to_end("fit.py")
         self.script("train()", start=FILE.replace("zeros(1)", "zeros(2)"))
         self.assertRegex(self.run_to_end("fit.py"), r"starts over[\s\S]*trained")
+        self.assertRegex(self.run_to_end("fit.py", "--log-dir", "other"), r"starts over[\s\S]*trained")
 
     def test_more_steps_continue_and_the_result_can_be_accepted(self):
         self.script("train()\ntrain()", start=FILE)  # The second call comes to the job as a restarted process does.

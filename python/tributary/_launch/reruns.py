@@ -2,10 +2,19 @@
 
 import json
 import os
-from typing import Callable
+from typing import Callable, Optional
 
 from .._base import run_folder
 from ..errors import Invalid
+
+
+def _completed(job: str) -> Optional[dict]:
+    return json.loads(os.environ.get("TRIBUTARY_RUN_COMPLETED") or "{}").get(job)
+
+
+def has_completed(job: str) -> bool:
+    """Reports whether this script has completed a job in an earlier launch, with any arguments."""
+    return bool((_completed(job) or {}).get("same_script"))
 
 
 def check_rerun(job: str, identify: Callable[[], tuple[str, int]], advice: str, trains: bool) -> None:
@@ -15,7 +24,7 @@ def check_rerun(job: str, identify: Callable[[], tuple[str, int]], advice: str, 
     want to read the model, so nothing happens to it until it `trains`. `identify` returns the job's submission and
     length.
     """
-    completed = json.loads(os.environ.get("TRIBUTARY_RUN_COMPLETED") or "{}").get(job)
+    completed = _completed(job)
     if completed is None or not (trains or completed["same"]):
         return
     if identify() != (completed["submission"], completed["steps"]):

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/local/rundir"
@@ -22,11 +23,16 @@ import (
 type completedJob struct {
 	Submission string `json:"submission"`
 	Steps      uint64 `json:"steps"`
-	Same       bool   `json:"same"`    // This command has trained it.
-	Refusal    string `json:"refusal"` // why the launcher does not train again by itself, or ""
+	Same       bool   `json:"same"`        // This command has trained it.
+	SameScript bool   `json:"same_script"` // Its script has, perhaps with other arguments.
+	Refusal    string `json:"refusal"`     // why the launcher does not train again by itself, or ""
 }
 
 func shortDigest(x any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%q", x))) }
+
+func (c *Cmd) scriptDigest() string {
+	return shortDigest(strings.Join(c.Script[:min(1, len(c.Script))], ""))
+}
 
 // findCompleted sets l.completed. It is called once, before any script starts, so no restart finds its own launch there.
 func (l *launcher) findCompleted(ctx context.Context) {
@@ -44,7 +50,8 @@ func (l *launcher) findCompleted(ctx context.Context) {
 		case c.UntilFinished && same:
 		case isPart && !slices.Contains(e.Machines, shortDigest(c.machineName())): // It may be late.
 		default:
-			found[j.rec.Name] = completedJob{training.SubmissionText(uint64(j.rec.SubmissionID())), e.Steps, same, c.whyNotAgain(spec.IsPrivate())}
+			found[j.rec.Name] = completedJob{Submission: training.SubmissionText(uint64(j.rec.SubmissionID())), Steps: e.Steps,
+				Same: same, SameScript: slices.Contains(e.Commands, c.scriptDigest()), Refusal: c.whyNotAgain(spec.IsPrivate())}
 		}
 	}
 	if len(found) > 0 {
@@ -98,7 +105,7 @@ func (l *launcher) noteCompleted(othersSucceeded bool) {
 			e.Saved = e.Saved || hasSaved
 			e.Machines = withLatest(e.Machines, shortDigest(l.cmd.machineName()))
 			if used[j.rec.Name].trained {
-				e.Commands = withLatest(e.Commands, shortDigest(l.cmd.Script))
+				e.Commands = withLatest(withLatest(e.Commands, l.cmd.scriptDigest()), shortDigest(l.cmd.Script))
 			}
 		}))
 	}

@@ -30,7 +30,7 @@ type ending struct {
 
 	Saved    bool     `json:"saved,omitzero"`    // The launch has completed.
 	Machines []string `json:"machines,omitzero"` // the digests of the machines on which it has
-	Commands []string `json:"commands,omitzero"` // the digests of the scripts and arguments that have trained there
+	Commands []string `json:"commands,omitzero"` // the digests of the scripts that have trained there, with and without arguments
 
 	LeftAt *uint64 `json:"left_at,omitzero"` // the step at which it was stopped because its leader's script had ended
 }

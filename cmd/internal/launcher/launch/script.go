@@ -178,7 +178,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 			p := watcher.processes[i]
 			ends[i] = l.keepTrying(ctx, watcher, p, func() error { return watcher.shares.classify(p, run(work, p)) })
 			ends[i].led = p.led
-			if p.reused != "" {
+			if p.reused != "" && ends[i].err == nil {
 				l.reused.Store(&p.reused)
 			}
 			return l.drill.noteExit()
