@@ -144,8 +144,9 @@ class Chooses(WithJobs):
     def test_wrapper_that_changes_gradients(self):
         model = Layers()
         opt = self.wrap(model, optim.SGD(model.parameters(), lr=0.5), steps=1)
-        train(model, [], opt, before_step=lambda *_: model.layers[0].weight.grad.mul_(2))
-        self.assertTrue(self.said("such as LARC, pass the wrapper to wrap()"), self.warnings)
+        weight = model.layers[0].weight
+        with self.assertRaisesRegex(tributary.Refused, r"such as LARC, pass the wrapper to wrap\(\)"):
+            train(model, [], opt, before_step=lambda *_: weight.grad.mul_(weight.detach().norm() / weight.grad.norm()))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ import torch
 
 from tributary._base import threads
 from tributary._base.probing import is_probing, probing
+from tributary._base.reach import Reach
 from tributary._checks.federated.lost_optimizers import OptimizerWatch
 from tributary._evaluation import draws, effects
 from tributary._wrap.schedulers import advance
@@ -74,7 +75,7 @@ class Threads(unittest.TestCase):
 
     def test_a_cache_grows_during_the_search_for_generators(self):
         cache = {0: Item()}
-        held = draws._held_by(cache)
+        held = draws._held_by(cache, Reach())
         next(held)
         cache[1] = Item()
         self.assertEqual(list(held), [])
