@@ -80,6 +80,7 @@ class Writes:
         watched = self._indexes.values() if member.kind.checks_changes else ()
         self._aliases = Aliases({i: tensors.all[i] for i in watched})
         self._touched: set[int] = set()  # the tensors that may have been written before the step's first unit
+        self._fixed = -1  # the turn of the last `fix`
         self._repeated_at = -1  # the step of `code_repeats`
         self._follows_step = False  # whether one of those has ever been
 
@@ -111,9 +112,9 @@ class Writes:
             found.update(self._indexes[name] for name in tensors.trained_samples.changed(exact=False))
         return found
 
-    def _suspects(self) -> list[int]:
+    def _suspects(self, sampled: bool = True) -> list[int]:
         """Is like `_own_suspects` for all processes of the group."""
-        own = self._own_suspects()
+        own = self._own_suspects(sampled)
         return sorted(set().union(*self._site.all(own))) if self._site.any(bool(own)) else []
 
     def _find(self, suspects: list[int], thorough: bool) -> dict[int, Bounds]:
@@ -173,31 +174,34 @@ class Writes:
         if self.rehearses:
             self._due.rehearses = True
         alone = self._site.size == 1
+        # Samples cost time, and show only uncounted writes. Most loops make none, or make one after every step.
+        sampled = self._is_foreseen or bool(self._watched) or self._due.step <= 1
         has_no_update = self._tensors.stepped and not self._due.step and not late  # as after a rollback to step 0
         if alone and (self._is_restarted or has_no_update):
             self._tensors.reload(self._own_suspects())
         if self._begun_with is None:
             shares = len(self._due.ranks) > 1
             is_known = not late and not self._is_restarted
-            self._touched = self._signs(sampled=shares or bool(self._watched)) if is_known else set()
+            self._touched = self._signs(sampled) if is_known else set()
             suspects = sorted(self._watched | self._touched) if is_known else []
             self._begun_with = self._copies(self._find(suspects, True) if shares and alone and not late else suspects)
         elif not late and self._tensors.stepped:
             if alone:
-                self._tensors.reload(self._own_suspects())
+                self._tensors.reload(self._own_suspects(sampled))
             self._tensors.put_parameters(self._begun_with)
 
     @torch.no_grad()
     def fix(self) -> None:
         """Decides `overrides` and the note for the push of the unit that is due."""
         due = self._due
+        again, self._fixed = self._fixed == due.turn, due.turn  # `Overlap` has called it during the backward pass.
         self.overrides, self._written, self._digest = [], {}, None
         if not self._is_active:
             return
         if self._is_restarted and self._site.size > 1:
             self._tensors.reload(self._suspects())
-        suspects = self._suspects()
-        self._written = written = self._find(suspects, thorough=not self._is_restarted)
+        suspects = self._suspects(sampled=not again)
+        self._written = written = self._find(suspects, thorough=not (again or self._is_restarted))
         self._watched.update(written)
         if suspects or written:
             self._compare_group(sorted({*suspects, *written}))
