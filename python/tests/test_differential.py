@@ -235,7 +235,8 @@ class Run:
             for x, numbers in batches:
                 if self.kill is None or self.case.has_random_order:
                     self.write("batch", [*reversed(opt.unit), names.get("epoch"), torch.initial_seed(), numbers.tolist()])
-                if self.kill and first and index not in self.kill[0] and opt.version == self.kill[1] + 1:  # leaves steps for the restarted process
+                returns = self.kill and self.kill[0] not in ((), ("leader",))
+                if returns and first and index not in self.kill[0] and opt.version == self.kill[1] + 1:  # leaves steps for the restarted process
                     with contextlib.suppress(TimeoutError):
                         until(lambda: self.read("back"), 0.5)
                 elif not first:
