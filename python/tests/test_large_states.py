@@ -1,5 +1,6 @@
 """States above 1 MiB, and their bodies, on a real broker and servers."""
 
+import os
 import subprocess
 import sys
 import unittest
@@ -19,11 +20,11 @@ def state_of(rank, step, size):
 
 # Each step adds to the model a number that depends on the whole state, and derives the next state from it.
 SCRIPT = """
-import hashlib, sys, zlib
+import hashlib, os, sys, zlib
 import numpy as np
 import tributary
 
-nats, job, pause_at, replicas = sys.argv[1], sys.argv[2], int(sys.argv[3]), int(sys.argv[4])
+nats, job, replicas, pause_at = sys.argv[1], sys.argv[2], int(sys.argv[3]), int(os.environ["PAUSE_AT"])
 settings = {"checkpoint": {"every": 3}, "replicas": replicas, "chunk": 16, "timeouts": {"worker": "10s", "replace": "2s"}}
 session = tributary.join(job, {"w": np.zeros(64)}, rule="sgd", lr=1.0, steps=8, ranks=2, nats=nats, settings=settings)
 states = {}
@@ -101,8 +102,8 @@ class Failures(unittest.TestCase):
     """A job whose result depends on every byte of its states keeps that result."""
 
     def start(self, cluster, job, pause_at=-1, replicas=1):
-        command = [sys.executable, "-c", SCRIPT, cluster.nats, job, str(pause_at), str(replicas)]
-        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        command = [sys.executable, "-c", SCRIPT, cluster.nats, job, str(replicas)]
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, "PAUSE_AT": str(pause_at)})
         self.addCleanup(lambda: (process.kill(), process.wait(), process.stdin.close(), process.stdout.close()))
         if pause_at >= 0:
             self.assertIn(f"step {pause_at}\n", iter(process.stdout.readline, ""))
