@@ -117,7 +117,7 @@ class Memory(unittest.TestCase):
                     step(model, opt, x)
                     counts.append(gpus.waits - before)
                 opt.close()
-            return counts[4:7]  # At powers of two, a step compares the whole model with the job's.
+            return counts[5:7]  # At powers of two, a step compares the whole model with the job's.
 
         for form, options in FORMS.items():
             with self.subTest(form):

@@ -110,7 +110,7 @@ class OneProcess(unittest.TestCase):
 
     def test_values_that_differ_between_ranks(self):
         model = Net()
-        opt = self.wrap(model, of_class("AdamW")(model), steps=3, ranks=2)
+        opt = self.wrap(model, of_class("AdamW")(model), steps=3, ranks=2, keep=[])  # Otherwise the job keeps the scheduler's count.
         with self.assertLogs("tributary") as logs:
             train(model, opt, scheduler=ByHand(opt, weight_decay=float))
         self.assertIn("step 1 had the weight decay 2, and this process computes 3", logs.output[0])

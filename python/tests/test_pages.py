@@ -23,7 +23,7 @@ HAS_TRAINER = all(importlib.util.find_spec(m) for m in ("transformers", "acceler
 # Each block is named by its page and a part of its code. test_ported.py runs the complete scripts.
 BLOCKS = [
     ("pytorch.md", "accumulate=4"),
-    ("restarts.md", "store=[best, ema]"),
+    ("restarts.md", "store=ema"),
     ("optimizers.md", 'rule="sam"'),
     ("shadow.md", "opt.shadow()"),
     ("frameworks.md", "tributary.join"),
