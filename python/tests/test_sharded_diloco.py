@@ -48,7 +48,7 @@ class Learners(Groups):
             return vector(model)
 
         # A learner with fragments applies each commit when it arrives, so only overlap=0 makes its steps independent of timing.
-        forms = ("rounds", {"batch_size": 2, "seed": 0}, {"fragments": None, "overlap": 1}), ("fragments", {"global_batch": 8}, {"overlap": 0})
+        forms = ("rounds", {"batch_size": 2}, {"fragments": None, "overlap": 1}), ("fragments", {"global_batch": 8}, {"overlap": 0})
         for job, loader, options in forms:
             want = run(f"ddp-{job}", torch.nn.parallel.DistributedDataParallel(llama()), loader, **options)
             self.assertGreater(float((want - vector(llama())).abs().max()), 1e-3)
