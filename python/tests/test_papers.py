@@ -76,7 +76,7 @@ def client(number):
         torch.optim.SGD(model.parameters(), 0.1).step()
         return {"examples": 12, "loss": loss}
 
-    return tributary.TorchClient(network(), train)
+    return tributary.TorchClient(network(), train, proximal=True)
 
 
 class Rows(unittest.TestCase):
