@@ -63,7 +63,8 @@ if shuffle == "after":
     order = torch.randperm(64)
 for rows in itertools.cycle(order.split(64 if shuffle == "fixed" else 4)):
     opt.zero_grad()
-    model(x[rows]).mean().backward()
+    task = opt.unit[0] if shuffle == "shared by tasks" else 0
+    (model(x[rows]).mean() * (task + 1)).backward()
     opt.step()
     if job.ended:
         break
@@ -142,7 +143,7 @@ print("site", noise.random(), random.random())
         for kind in "wrap", "learner":
             out = self.run_to_end("-n", "2", "--fresh", "fit.py", kind, "before", code=1)
             self.assertRegex(out, "refused.*its first 8 are those of another process.*same-batches")
-        for order in "after", "fixed":
+        for order in "after", "fixed", "shared by tasks":
             self.run_to_end("-n", "2", "--fresh", "fit.py", "wrap", order)
 
     def test_unseeded_folds_are_equal_in_all_processes_after_a_kill(self):
