@@ -24,6 +24,7 @@ var contents = []chapter{
 		{"concepts.md", "Concepts", 1050, "What are jobs, ranks, shards and checkpoints? Which way to launch do I need? How do I keep experiments apart?"},
 		{"guarantees.md", "Guarantees", 900, "When are results bitwise reproducible? What can a crash lose?"},
 		{"benchmarks.md", "Benchmarks", 3400, "How fast is it beside DDP, ps-lite and PCCL, and how was that measured?"},
+		{"feature-benchmarks.md", "Features beside their peers", 1300, "What does each feature cost beside pandas, numpy, torch or DDP?"},
 	}},
 	{"Train with PyTorch", []listedPage{
 		{"pytorch.md", "Train a PyTorch model", 1400, "What do I change in my script? How do I stop early, or accumulate gradients? What does the import change in my process?"},
