@@ -164,6 +164,9 @@ class Outsiders(Jobs):
         return lines
 
     def test_second_optimizer(self):
+        """Jobs that are open and make no steps do not hide it."""
+        for idle in range(3):
+            self.wrap(network(), f"idle-{idle}", steps=10, ranks=2)
         for job, step in ("early", lambda opt, kept, _: kept.step()), ("late", lambda opt, kept, _: opt.version > 5 and kept.step()):
             self.assertRaisesRegex(tributary.Refused, "Adagrad trains parameters outside of the job", self.hears, job, step)
 

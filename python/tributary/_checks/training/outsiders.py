@@ -119,7 +119,8 @@ def _note_step(optimizer: torch.optim.Optimizer) -> None:
     moved = (p for group in optimizer.param_groups if not _has_no_rate(group) for p in group["params"])
     changed = [p for p in moved if p.grad is not None and not any(job.has(p) for job in jobs)]
     if changed and type(optimizer).__hash__ is not None:
-        watching[0].note_step(optimizer, changed)
+        for job in watching:  # Some may be open without making steps.
+            job.note_step(optimizer, changed)
 
 
 def _has_no_rate(group: dict) -> bool:
