@@ -5,6 +5,7 @@ import csv
 import json
 import os
 import pathlib
+import re
 import shlex
 import socket
 import subprocess
@@ -138,12 +139,13 @@ def _collect(folder, options, failure, status):
     # A signal may end a process within a line.
     lines = {path.name: path.read_text().split("\n")[:-1] for path in sorted(folder.glob("trace-*"))}
     traces = {name: [json.loads(line) for line in trace] for name, trace in lines.items() if trace}
-    paths = (path.relative_to(folder) for path in sorted(folder.glob("out/**/*")) if path.is_file())
-    files = {str(path): _content(folder / path) for path in paths if not path.name.startswith(".tributary")}
+    disk = folder / (folder / "last disk").read_text() if (folder / "last disk").exists() else folder  # of the last leader
+    paths = (path.relative_to(disk) for path in sorted(disk.glob("out/**/*")) if path.is_file())
+    files = {str(path): _content(disk / path) for path in paths if not path.name.startswith(".tributary")}
     hit = (folder / "hit").read_text() if (folder / "hit").exists() else ""
     run = Run(options, failure, status, (folder / "log").read_text(errors="replace"), traces, hit, files)
     text = json.dumps(run, skipkeys=True, default=lambda x: x.tolist() if torch.is_tensor(x) else str(x))
-    return Run.from_json(text.replace(f"{folder.resolve()}/", ""))
+    return Run.from_json(re.sub(rf"{re.escape(str(folder.resolve()))}/(disk-\d/)?", "", text))
 
 
 def _content(path):

@@ -15,6 +15,12 @@ JOB_OPTIONS = {"settings": {"checkpoint": {"every": 2}}} if c["failure"] and c["
 if c["framework"] == "lightning" and c["failure"] and (c["failure"][0], c["failure"][2]) == ("stay away", 0):
     JOB_OPTIONS = {"settings": {"timeouts": {"start": "5s"}}}  # The job would wait a minute for a process that has not joined.
 TRACE = f"trace-{time.time_ns()}-{os.getpid()}"
+RUN = pathlib.Path.cwd()
+HAS_OWN_DISK = IS_JOB and c.get("disks") == "local"  # It stands for a machine, and is lost with its process.
+if HAS_OWN_DISK:
+    DISK = RUN / f"disk-{os.environ['TRIBUTARY_LOCAL_RANK']}"
+    DISK.mkdir(exist_ok=True)
+    os.chdir(DISK)
 
 torch.manual_seed(0)
 X = torch.randn(64, 4)
@@ -25,29 +31,33 @@ rows = X[:c["examples"]] if c["data"] == "ordered" else X[:1].repeat(c["examples
 
 
 def wait_for(path):
-    while not os.path.exists(path):
+    while not (RUN / path).exists():
         time.sleep(0.01)
 
 
 def fail(how):
-    pathlib.Path("hit").write_text(TRACE)
+    (RUN / "hit").write_text(TRACE)
     if how == "rollback":
         wait_for("rolled back")
     elif how == "stop":
-        subprocess.run([c["command"], "stop", "runs/script"])
+        subprocess.run([c["command"], "stop", "runs/script"], cwd=RUN)
     elif how.startswith("SIG"):
         wait_for("launcher")
-        os.kill(int(pathlib.Path("launcher").read_text()), getattr(signal, how))
+        os.kill(int((RUN / "launcher").read_text()), getattr(signal, how))
         wait_for(os.path.join(os.environ["TRIBUTARY_RUN_FOLDER"], "leaving"))
     else:
+        if HAS_OWN_DISK:
+            DISK.rename(RUN / "lost disk")
         os.kill(os.getpid(), signal.SIGKILL)
 
 
 def record(hook, step, leads, **reads):
     reads["weights"] = sum(float(p.detach().sum()) for p in net.parameters())
-    with open(TRACE, "a") as file:
+    with open(RUN / TRACE, "a") as file:
         print(json.dumps([hook, step, leads, reads], default=float), file=file)
-    if c["failure"] and c["failure"][1:] == [hook, step, leads] and not os.path.exists("hit"):
+    if HAS_OWN_DISK and hook == "result" and leads:
+        (RUN / "last disk").write_text(DISK.name)
+    if c["failure"] and c["failure"][1:] == [hook, step, leads] and not (RUN / "hit").exists():
         fail(c["failure"][0])
 
 
@@ -311,4 +321,4 @@ def lightning():
 
 exec(c.get("prelude", "") if IS_JOB else "", {})
 {"hf": hf, "lightning": lightning}[c["framework"]]()
-pathlib.Path("finished").touch()
+(RUN / "finished").touch()

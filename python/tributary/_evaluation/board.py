@@ -35,7 +35,7 @@ class Board:
             return
         try:
             self._worker = Worker(self._flags)
-            self._end = weakref.finalize(self, _end, self._worker)
+            self._end = weakref.finalize(self, end_child, self._worker)
             self._worker.send("board", **self._request)
         except TributaryError as e:
             self._fail(e)
@@ -98,7 +98,7 @@ class Board:
             self._worker = None
 
 
-def _end(worker: Worker) -> None:
+def end_child(worker: Worker) -> None:
     """Gives the child a second for its last posts. It might otherwise wait for a broker that is gone."""
     if worker.socket is None:
         return

@@ -38,9 +38,9 @@ func TestAdmit(t *testing.T) {
 		want    string
 	}{
 		{"offline", Options{Offline: true}, nil, true, "version"},
-		{"before open", Options{}, nil, true, "awaited board delete describe experiment follow load lookup open states stop version watch"},
-		{"after open", Options{}, &client.Worker{}, false, "post posts"},
-		{"a worker's file", workerFile, &client.Worker{}, false, "delete finish post posts stop"},
+		{"before open", Options{}, nil, true, "awaited board delete describe experiment follow load lookup mirror open states stop version watch"},
+		{"after open", Options{}, &client.Worker{}, false, "fetch keep post posts tell told"},
+		{"a worker's file", workerFile, &client.Worker{}, false, "delete fetch finish keep mirror post posts stop tell told"},
 	} {
 		s := unconnected(c.options)
 		s.worker = c.worker

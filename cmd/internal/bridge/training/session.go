@@ -52,6 +52,7 @@ type Session struct {
 	*member
 	jobs       *jobs
 	board      *boardState
+	mirror     *mirrorState
 	submitter  *submitter
 	membership *membership
 	follower   *follower
@@ -75,6 +76,7 @@ func NewSession(conn *attach.Conn, o Options) *Session {
 		member:     m,
 		jobs:       &jobs{core},
 		board:      &boardState{Core: core},
+		mirror:     &mirrorState{Core: core},
 		submitter:  &submitter{core},
 		membership: &membership{member: m},
 		follower:   &follower{member: m},
@@ -106,6 +108,7 @@ func (s *Session) serve(ctx context.Context, first []byte) error {
 
 // close leaves the job, so that other workers can take over the ranks at once.
 func (s *Session) close() {
+	s.mirror.close()
 	s.loop.close()
 	s.follower.unsubscribe()
 	s.states.close()
