@@ -71,6 +71,10 @@ class Seeds(unittest.TestCase):
             self.assertTrue(run.hit or not isinstance(failure, Failure), failure)
         return runs
 
+    def test_accelerate_loop_with_a_prepared_scheduler_loses_its_leader(self):
+        self.check("accelerate:0", Failure("stay away", "stepped", 2, True), library="accelerate", scheduler="short cycle", prepared="tied",
+                   lead=False, scaled=True, data="ordered")
+
     def test_trainer_loses_its_leader_in_an_evaluation(self):
         """The second failure is in the last evaluation, and the best weights are earlier ones."""
         runs = self.check("hf:211", Failure("stay away", "on_evaluate", 2, True), Failure("stay away", "on_evaluate", 6, True),

@@ -26,21 +26,6 @@ if HAS_LIGHTNING:
 
     logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
 
-# One framework is imported before this package, and one after it.
-EARLY_READ = """
-import sys, torch, accelerate, tributary, lightning_fabric
-
-for framework, name in (accelerate.Accelerator(cpu=True), "num_processes"), (lightning_fabric.Fabric(accelerator="cpu"), "world_size"):
-    model = torch.nn.Linear(1, 1)
-    framework.print(framework.device, getattr(framework, "state", ""))
-    scale = getattr(framework, name) if sys.argv[1] == "reads" else 2
-    opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1 * scale), f"{sys.argv[1]}-{name}", steps=1)
-    tributary.lead(opt, framework)
-    for x in opt.loader(torch.ones(2, 1), 1, seed=0):
-        model(x).sum().backward()
-        opt.step()
-"""
-
 
 def crash_at(step):
     def at(module):
@@ -311,42 +296,6 @@ class Lightning(Launch):
             self.assertNotIn("the callback", "".join(lines))
         self.assertEqual(kept.n, 14)
 
-    def test_frameworks_see_one_process(self):
-        import accelerate
-        import lightning_fabric
-
-        def hears(framework, before=lambda *_: None, after=lambda *_: None):
-            """A job gives each warning once, so each case has its own."""
-            opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), f"world-{next(jobs)}", steps=3, ranks=ranks)
-            self.addCleanup(opt.close)
-            with logged() as lines:
-                try:
-                    before(framework, opt)
-                    tributary.lead(opt, framework, self.dir)
-                    after(framework, opt)
-                except tributary.Refused as refusal:
-                    lines.append(str(refusal))
-            return re.findall(r"\w+ is 1|prepared scheduler", "".join(lines))
-
-        def schedule(accelerator, opt):
-            accelerator.prepare(torch.optim.lr_scheduler.StepLR(opt, opt.steps))
-
-        model, jobs = torch.nn.Linear(1, 1), iter(range(100))
-        for ranks in 1, 2:
-            for uses, want in (({"before": schedule}, ["prepared scheduler"]),
-                               ({"after": schedule}, ["prepared scheduler"]),
-                               ({"before": lambda a, _: a.num_processes, "after": lambda a, _: a.num_processes}, ["num_processes is 1"]),
-                               ({"after": lambda a, _: a.state.num_processes}, ["num_processes is 1"]),
-                               ({"after": lambda a, opt: (a.prepare(model, opt), str(a.state), a.gather(torch.ones(1)))}, [])):
-                self.assertEqual(hears(accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
-            self.assertEqual(hears(lightning_fabric.Fabric(accelerator="cpu"), after=lambda f, _: f.world_size), ["world_size is 1"] * (ranks - 1))
-
-    @long
-    def test_processes_are_counted_before_lead(self):
-        self.script(EARLY_READ, start="")
-        for argument, want in ("reads", ["num_processes is 1", "world_size is 1"]), ("advised", []):
-            self.assertEqual(re.findall(r"(?:num_processes|world_size) is 1", self.run_to_end("--fresh", "--ranks", "2", "fit.py", argument)), want)
-
     @long
     def test_one_cycle_with_its_momentum(self):
         class Cycled(lit.Module):
@@ -498,7 +447,6 @@ class Lightning(Launch):
                     ("a", accelerator, accelerator.wait_for_everyone, lambda: accelerator.is_main_process, lambda name: accelerator.save({}, name)),
                     ("b", fabric, fabric.barrier, lambda: fabric.is_global_zero, lambda name: fabric.strategy.save_checkpoint(name, {}))):
                 opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), job, steps=3)
-                tributary.lead(opt, framework)
                 stepper = accelerator.prepare(opt) if job == "a" else fabric.setup_optimizers(opt)
                 for x in opt.loader(torch.arange(8.0)[:, None], batch_size=2, seed=0):
                     model(x).sum().backward()

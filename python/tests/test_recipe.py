@@ -294,37 +294,6 @@ class Frameworks(Jobs):
         self.accelerator = accelerate.Accelerator(cpu=True)
         self.fabric = lightning_fabric.Fabric(accelerator="cpu")
 
-    def test_counts_without_lead(self):
-        def scheduler(opt):
-            self.accelerator.prepare(torch.optim.lr_scheduler.StepLR(self.accelerator.prepare(opt).optimizer, 3))
-
-        for i, (use, text) in enumerate([(lambda _: self.accelerator.num_processes, "num_processes is 1"),
-                                         (lambda _: self.fabric.world_size, "world_size is 1")]):
-            for ranks in 1, 2:
-                with self.wrap_block(f"{i}-{ranks}", ranks) as (opt, lines):
-                    use(opt)
-                    use(opt)
-                self.assert_warned(lines, *[text] * (ranks - 1))
-            use(torch.optim.SGD(network().parameters(), lr=0.1))
-            with self.wrap_block(f"{i}-early", 2) as (opt, lines):
-                pass
-            self.assert_warned(lines, text)
-        with self.wrap_block("alone", 1) as (opt, _):
-            scheduler(opt)
-        with self.wrap_block("sized", 2) as (opt, lines):
-            self.assertEqual(self.accelerator.num_processes, 1)
-            scheduler(opt)
-        self.assert_warned(lines, "num_processes is 1", "prepared scheduler")
-        with self.wrap_block("unsized", 2) as (opt, _):
-            self.assertRaisesRegex(tributary.Refused, "prepared scheduler", scheduler, opt)
-
-    @contextlib.contextmanager
-    def wrap_block(self, job, ranks):
-        with warnings() as lines:
-            opt = self.wrap(network(), job, steps=2, ranks=ranks)
-            yield opt, lines
-        opt.close()
-
     @long
     @unittest.skipUnless(all(map(importlib.util.find_spec, ("transformers", "pytorch_lightning"))), "needs the trainers")
     def test_trainers_say_what_they_train(self):

@@ -1,6 +1,6 @@
 """Runs seeds, keeps their logs and traces in a folder, and prints the differences that no row accepts.
 
-    python -m conformance FOLDER hf:0-49 lightning:7
+    python -m conformance FOLDER hf:0-49 lightning:7 accelerate:3
 
 A seed that the folder has is only compared again. Without arguments, this writes the manual's page.
 """

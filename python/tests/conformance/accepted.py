@@ -6,6 +6,7 @@ Add a row only if a warning reports the difference, or if it cannot change a mod
 import textwrap
 from typing import Callable, NamedTuple
 
+from . import loop_rows
 from .compare import Difference
 from .runs import Run
 
@@ -13,14 +14,14 @@ BATCH_HOOKS = {"on_step_begin", "on_substep_end", "on_pre_optimizer_step", "on_o
                "on_train_batch_end", "on_before_backward", "on_after_backward", "on_before_zero_grad", "on_before_optimizer_step"}
 EVALUATION_BATCH_HOOKS = {f"on_{stage}_batch_{edge}" for stage in ("validation", "test") for edge in ("start", "end")}
 FINAL_HOOKS = {"hf": {"on_train_end", "result"}, "lightning": {"on_fit_end", "fitted", "result"}}
-TITLES = {"": "Both frameworks", "hf": "`Trainer`", "lightning": "Lightning"}
+TITLES = {"": "Both trainers", "hf": "`Trainer`", "lightning": "Lightning", "accelerate": "Accelerate and Fabric"}
 INTRODUCTION = """\
 # Differences from DDP
 
 <!-- Generated: edit python/tests/conformance/accepted.py, and run `python -m conformance` in python/tests. -->
 
-Under `tributary run`, a script for [`Trainer` or Lightning](../frameworks.md) sees the same hooks and values as under
-DDP, and saves the same files. The leader is the process that logs and saves, like DDP's rank 0.
+Under `tributary run`, a script for [`Trainer`, Lightning or Accelerate](../frameworks.md) sees the same hooks and
+values as under DDP, and saves the same files. The leader is the process that logs and saves, like DDP's rank 0.
 
 A [test](../../python/tests/conformance/__init__.py) checks this with random configurations. It compares a job with plain
 DDP, and then with runs in which a process is killed, the launcher gets a signal, or the job rolls back. It accepts only
@@ -232,11 +233,13 @@ ROWS = [
     Row("lightning", later_launch,
         "A process that finds the job finished keeps the existing CSV log, and logs anything after `fit` in a new version."),
 ]
+ROWS += [Row("accelerate", *row) for row in loop_rows.ROWS]
 
 
 def is_accepted(difference, run):
     """Reports whether a row covers a difference of a run from its reference."""
-    return any(row.framework in ("", run.options["framework"]) and row.covers(difference, run) for row in ROWS)
+    framework = run.options["framework"]
+    return any(row.framework in (framework, "" if framework != "accelerate" else None) and row.covers(difference, run) for row in ROWS)
 
 
 def manual():

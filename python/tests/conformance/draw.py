@@ -17,6 +17,16 @@ COMMON = {
     "stateful": [False, True],
 }
 OPTIONS = {
+    "accelerate": {
+        **COMMON,
+        "library": ["accelerate", "accelerate", "accelerate", "fabric"],
+        "optimizer": ["sgd", "adamw"],
+        "scaled": [False, True],
+        "scheduler": [None, "linear", "cycle", "short cycle", "warm-up", "epoch", "plateau"],
+        "prepared": ["tied", "tied", "tied", "untied", "no"],
+        "lead": [False, False, True],
+        "barrier": [False, True],
+    },
     "hf": {
         **COMMON,
         "log": ["steps", "epoch", "no"],

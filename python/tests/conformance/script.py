@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import runpy
 import signal
 import subprocess
 import time
@@ -319,6 +320,10 @@ def lightning():
     see("result")
 
 
+def accelerate():
+    runpy.run_path(str(pathlib.Path(__file__).with_name("own_loop.py")))["train"](c, net, loss_of, record, IS_JOB, JOB_OPTIONS)
+
+
 exec(c.get("prelude", "") if IS_JOB else "", {})
-{"hf": hf, "lightning": lightning}[c["framework"]]()
+{"hf": hf, "lightning": lightning, "accelerate": accelerate}[c["framework"]]()
 (RUN / "finished").touch()

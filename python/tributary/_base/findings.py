@@ -90,9 +90,9 @@ FINDINGS = {
         "A process repeats the loop for the phases of a rule, and the loop chooses its batches itself.",
         "The phases of a step may get different batches.",
     ),
-    "prepared-scheduler": (
-        "Accelerate prepares a scheduler in a job of several ranks.",
-        "It steps once in a step, and not once for each rank.",
+    "one-process": (
+        "A script reads `num_processes`, and divides data by `process_index` or computes with a gathered value.",
+        "The index is no rank, and the value covers one process.",
     ),
     "rank-state": (
         "An object in `store=` differs between the ranks of a step.",
@@ -135,7 +135,7 @@ FINDINGS = {
         "A restart resets it, or loses its last change.",
     ),
     "world-size": (
-        "`world_size` or `epoch_steps` has assumed another number of ranks than the job has.",
+        "`world_size`, `epoch_steps` or `num_processes` has assumed another number of ranks than the job has.",
         "The script keeps that number.",
     ),
     "write-after-step": (

@@ -37,6 +37,7 @@ from ..torch import Optimizer
 
 log = logging.getLogger("tributary")
 
+ATTEMPTS = 3
 KEY = "trainer"  # of the state in the notes of rank 0
 
 
@@ -96,12 +97,11 @@ class JobState:
         return self._fetch(1).state if self._due.steps_done else None
 
     def read_all(self) -> Pushed:
-        """Returns the notes of all ranks, or none if they cannot be read."""
-        try:
-            return self._fetch(self._ranks)
-        except TributaryError as e:  # If the cause lasts, the next push reports it.
-            log.warning("job %r: the logged totals may cover only this process at this step: %s", self._job, e)
-            return Pushed([], None)
+        """Returns the notes of all ranks. It raises if they cannot be read, since a total must cover them all."""
+        for _ in range(ATTEMPTS - 1):
+            with contextlib.suppress(TributaryError):  # A read may have met the loss of a server.
+                return self._fetch(self._ranks)
+        return self._fetch(self._ranks)
 
     def _fetch(self, ranks: int) -> Pushed:
         if self._loop is None:

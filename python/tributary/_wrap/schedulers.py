@@ -19,6 +19,7 @@ from .._base.heap import instances_of
 from .._base.threads import without_warnings
 from .._loop.rates import EpochClock
 from .overrides import momentum_key, read, write
+from .repeated import RepeatedScheduler
 
 
 def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> list[Any]:
@@ -46,6 +47,11 @@ def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> li
         found = search()
     inner = {id(part) for s in found for part in _parts(s)[1:]}
     return [s for s in found if id(s) not in inner and needs_metric(s) == metric]
+
+
+def own(scheduler: Any) -> Any:
+    """Returns the script's own scheduler for a result of `find`."""
+    return scheduler.scheduler if isinstance(scheduler, RepeatedScheduler) else scheduler
 
 
 def _groups_of(scheduler: Any) -> Sequence[dict]:

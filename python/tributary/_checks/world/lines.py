@@ -19,6 +19,7 @@ _COLLECTIVE = re.compile(r"all_gather|all_reduce|all_to_all|reduce_scatter")
 _BATCH_NORM = re.compile(r"SyncBatchNorm|convert_sync_batchnorm")
 # Only files with one of these words are parsed. Case and underscores do not count.
 _WORDS = ("worldsize", "ngpu", "numgpu", "devicecount", "numprocesses", "numreplicas", "numtasks")
+_OWNERS = ("tributary", "fabric")  # Their `world_size` is the job's.
 _KINDS = {ast.Assign, ast.AugAssign, ast.BinOp, ast.Call, ast.Subscript, ast.Attribute, ast.ImportFrom}
 
 
@@ -29,7 +30,7 @@ class WorldLines:
         reads: The lines that read the size, with the name under which they do.
         collectives: The lines with a collective.
         batch_norms: The lines with a SyncBatchNorm.
-        asks_job: Whether some line calls `tributary.world_size()`.
+        asks_job: Whether some line calls `tributary.world_size()`, or reads Fabric's `world_size`.
     """
 
     def __init__(self, sources: Iterable[tuple[str, str]]) -> None:
@@ -129,4 +130,4 @@ def _factors(node: ast.AST) -> list[ast.expr]:
 def _asks_job(node: ast.AST) -> bool:
     if isinstance(node, ast.ImportFrom):
         return node.module == "tributary" and any(alias.name == "world_size" for alias in node.names)
-    return isinstance(node, ast.Attribute) and (_name(node.value), node.attr) == ("tributary", "world_size")
+    return isinstance(node, ast.Attribute) and node.attr == "world_size" and _name(node.value) in _OWNERS

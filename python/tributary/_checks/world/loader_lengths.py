@@ -13,7 +13,8 @@ from ..._base.readers import outer_reader
 from ..._base.script_files import PROGRESS_BARS, is_library
 
 _READS = "_tributary_length_reads"  # an attribute of the loader, which maps (file, line) to the length
-_DIVIDED = re.compile(r"\bworld_size\(|\.ranks\b|\bepoch_steps\(")  # Such a line takes the job's size into account.
+# Such a line takes the job's size into account.
+_DIVIDED = re.compile(r"\bworld_size\(|\.ranks\b|\bepoch_steps\(|\.num_processes\b|fabric\.world_size")
 
 
 def watch_lengths() -> None:
