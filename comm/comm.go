@@ -47,6 +47,7 @@ type Subscription interface{ Unsubscribe() error }
 // Stats holds a connection's cumulative counters. Byte counts include headers.
 type Stats struct {
 	MsgsIn, MsgsOut, BytesIn, BytesOut uint64
+	SavedIn, SavedOut                  uint64 // bytes that lossless coding has kept out of BytesIn and BytesOut
 	Dropped                            uint64 // messages lost because a subscriber was too slow
 	Malformed                          uint64 // frames that did not decode
 	Reconnects                         uint64

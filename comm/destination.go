@@ -56,3 +56,17 @@ func (f *Frame) ReadInto(from *bufio.Reader, n int, into Destination) error {
 	_, err = io.ReadFull(from, dst)
 	return err
 }
+
+// Room gives the empty frame f a copy of head, which encodes h, and returns the memory for its payload of n bytes. That
+// comes from into, if into is not nil and returns any.
+func (f *Frame) Room(head []byte, h *wire.Header, n int, into Destination) []byte {
+	f.Bytes = append(f.Bytes, head...)
+	if into != nil {
+		if dst, done := into(h, n); dst != nil {
+			f.Lent, f.done = dst, done
+			return dst
+		}
+	}
+	f.Bytes = slices.Grow(f.Bytes, n)[:len(head)+n]
+	return f.Bytes[len(head):]
+}

@@ -85,12 +85,12 @@ func start(t *testing.T, name, bin string, args ...string) *proc {
 // that they started included.
 const marker = "E2E_TEST"
 
-// environment is ours without the variables that set flags; the one that
-// chooses the kernels stays.
+// environment is ours without the variables that set flags; those that
+// choose the kernels and the coding stay.
 func environment(t *testing.T) []string {
 	env := []string{marker + "=" + t.Name()}
 	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "TRIBUTARY_") || strings.HasPrefix(e, "TRIBUTARY_VEC=") {
+		if !strings.HasPrefix(e, "TRIBUTARY_") || strings.HasPrefix(e, "TRIBUTARY_VEC=") || strings.HasPrefix(e, "TRIBUTARY_LOSSLESS=") {
 			env = append(env, e)
 		}
 	}

@@ -50,6 +50,8 @@ type Plan struct {
 	// wait for global sums. Only the aggregate then stays in memory. It does not affect results.
 	Preaggregate bool
 
+	Coding *Coding // nil if the job's tensors always travel raw
+
 	Measures    []measure.Measure // metrics that evaluations report, with the main one first
 	LossMayRise bool              // a rising loss is no sign of divergence, as in reinforcement learning
 

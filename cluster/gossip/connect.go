@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
+	"tributary/comm/coding"
 	"tributary/comm/direct"
 	"tributary/internal/login"
 )
@@ -65,6 +66,9 @@ func Connect(ctx context.Context, o ConnectOptions) (*Link, error) {
 		return link, nil
 	}
 	who, err := o.settings().Direct()
+	if err == nil {
+		_, err = coding.ReadMode()
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("connect: %w", err), link.Close())
 	}

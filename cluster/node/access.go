@@ -69,6 +69,7 @@ func (t *transfers) admit(request *wire.Header) {
 func (r *jobRun) grant(request direct.AccessRequest) string {
 	request.Job = r.rec.Name
 	request.Plain = !r.pipe.HasRegisteredClients() && r.pipe.Privacy == nil
+	request.Coding = r.coding()
 	return r.node.opts.Grant(request)
 }
 

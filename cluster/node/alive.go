@@ -41,6 +41,9 @@ func (d *shardDriver) sayAlive(ctx context.Context) error {
 				return nil
 			}
 			h := wire.Header{Kind: wire.Alive, Job: name, Submission: d.job.pipe.Submission, Shard: uint32(d.id), Epoch: d.epoch, Nanos: uint64(d.busy.spent(d.now()))}
+			var carried wire.Carried
+			carried.Travelled, carried.Saved = d.job.carried.Take()
+			carried.Put(&h)
 			if err := d.job.node.opts.Control.Publish(comm.AliveSubject(name, comm.ShardSender(d.id)), &h, nil); err != nil {
 				d.job.log.Debug("not sent", "shard", d.id, "kind", h.Kind, "err", err)
 			}

@@ -169,6 +169,9 @@ func (d *coordDriver) status(ctx context.Context) watch.Status {
 
 // heartbeat stores a heartbeat for the coordinator's next tick, and restarts the ticks if they have stopped.
 func (d *coordDriver) heartbeat(from string, m *wire.Message) {
+	if c := wire.CarriedOf(&m.Header); m.Kind == wire.Alive && c.Travelled > 0 {
+		d.met.Carried(c.Travelled, c.Saved)
+	}
 	d.heartbeats.take(from, m)
 	signal(d.stirred)
 }

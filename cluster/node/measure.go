@@ -82,17 +82,21 @@ func (m *measures) read() (ended time.Time, writes metrics.Times) {
 
 // Traffic counts the bytes that a process has received and sent, and the messages that it has dropped.
 type Traffic struct {
-	In, Out uint64  // bytes
-	Dropped *uint64 // messages lost because it was too slow; nil where that is not known
+	In, Out           uint64  // bytes, as they have travelled
+	SavedIn, SavedOut uint64  // the further bytes that they would have been without lossless coding
+	Dropped           *uint64 // messages lost because it was too slow; nil where that is not known
 }
 
 // Traffic returns the node's total traffic on its data and control connections, including direct connections from
-// workers.
+// workers and to primaries.
 func (n *Node) Traffic() Traffic {
 	var t Traffic
 	t.Dropped = new(uint64)
-	for _, c := range []comm.Conn{n.opts.Data, n.opts.Control} {
-		s := c.Stats()
+	var streams comm.Stats
+	n.streams.AddTo(&streams)
+	for _, s := range []comm.Stats{n.opts.Data.Stats(), n.opts.Control.Stats(), streams} {
+		t.SavedIn += s.SavedIn
+		t.SavedOut += s.SavedOut
 		t.In += s.BytesIn
 		t.Out += s.BytesOut
 		*t.Dropped += s.Dropped

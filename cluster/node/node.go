@@ -103,7 +103,8 @@ type Node struct {
 
 	whyUnfit atomic.Value // a string; see [Node.unfit]
 
-	unreachable sync.Map // the servers and addresses that [Node.warnOfUnreachable] has named
+	streams     comm.Carried // on the connections of its backups
+	unreachable sync.Map     // the servers and addresses that [Node.warnOfUnreachable] has named
 
 	reserving sync.Mutex // held while a job's share of holds changes
 	removing  sync.Mutex // held while files of a deleted job are removed; before mu

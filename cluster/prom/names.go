@@ -60,6 +60,7 @@ var (
 	pushes          = metric("pushes_total", "counter", "Chunks of gradients received by the shards of this server: applied, duplicate, refused.", Label, "result")
 	received        = metric("received_bytes_total", "counter", "Bytes received by this process, for all jobs.")
 	sent            = metric("sent_bytes_total", "counter", "Bytes sent by this process, for all jobs.")
+	codingSaved     = metric("lossless_saved_bytes_total", "counter", "Bytes that lossless coding has kept out of the two counters above: received, sent.", "direction")
 	dropped         = metric("dropped_messages_total", "counter", "Messages dropped because this process was too slow; they are requested again.")
 	checkpointWrite = metric("checkpoint_write_seconds", "histogram", "Time to write one shard's part of a checkpoint.", Label)
 	previewedChunks = metric("previewed_chunks_total", "counter", "Chunks that the shards of this server sent before the gradient's norm was known.", Label)

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"tributary/comm"
+
 	"tributary/internal/bubble"
 )
 
@@ -15,7 +17,7 @@ func TestSlowHandshake(t *testing.T) {
 		near, far := net.Pipe()
 		go io.Copy(io.Discard, far)
 		time.AfterFunc(5*dialTimeout, func() { io.WriteString(far, "PING\r\nPING\r\nPONG\r\n") })
-		c := &Conn{link: newLink(near, true)}
+		c := &Conn{link: newLink(near, true, nil, new(comm.Carried))}
 		defer c.link.close()
 		if err := c.hello(Client{}, "", helloStretch(32)*dialTimeout); err != nil {
 			t.Error(err)

@@ -61,6 +61,7 @@ type hello struct {
 	Name      string `json:"name"`
 	Lang      string `json:"lang,omitempty"`
 	Protocol  int    `json:"protocol,omitempty"`
+	Lossless  int    `json:"lossless,omitempty"` // 1: the client decodes, and wants the terms of coding
 	NKey      string `json:"nkey,omitempty"`
 	Signature string `json:"sig,omitempty"`
 }

@@ -69,6 +69,7 @@ func (p *Pipeline) Explain() string {
 	row("encoding", "%s", p.encodings())
 	row("passes", "%s", p.passes())
 	row("memory", "%s", p.memory(p.stateOwner()+"s"))
+	p.explainCoding(row)
 	p.explainBackups(row)
 	row("flow", "%d chunks of one rank and step in flight to one shard; new parameters are %s", p.Window, p.handedOut())
 	row("acknowledged", "%s", p.level())

@@ -58,6 +58,7 @@ func (p *Pipeline) explainFragments(row func(name, format string, args ...any)) 
 	if p.Shards > 0 {
 		row("memory", "%v on one server (budget %v); updates for the open round are never held back", &p.Memory, s.MemoryBudget)
 		p.explainBackups(row)
+		p.explainCoding(row)
 		row("checkpoints", "%s", p.checkpoints("steps"))
 		row("reproducible", "no: which updates count depends on timing; a replay of decisions.jsonl is bitwise identical")
 	}

@@ -64,6 +64,7 @@ type Recorder struct {
 	took      Times     // durations of rounds
 	timeline  uint64    // the current timeline
 	speed     speed
+	carried   carried
 	distances distances
 	began     mark                      // the start of the timeline; zero if an earlier coordinator has started it
 	progress  func(steps uint64) uint64 // converts protocol steps to updates or rounds
@@ -291,6 +292,7 @@ func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 	if timeline == was.timeline && step > was.step {
 		made := step - was.step
 		m.now.made += made
+		m.carried.stepped(now, m.now.made)
 		if m.federated && !m.round.IsZero() {
 			m.took.Add(now.Sub(m.round)/time.Duration(made), made)
 		}
@@ -334,6 +336,9 @@ func (m *Recorder) SetStatus(s watch.Status) {
 		pulling = min(pulling, m.ranks)
 	}
 	s.MBPerSec = s.StepsPerSec / float64(m.stride) * (m.pushed*float64(m.uploads(&s)) + m.handed*float64(pulling)) / 1e6
+	if stepBytes, saving := m.carried.recent(); saving > 0 {
+		s.MBPerSec, s.Saving = s.StepsPerSec*stepBytes/1e6, saving
+	}
 	s.Loss, s.Measures, s.Dir = m.loss, m.measuredLocked(), m.dir
 	s.Consensus = m.distances.latest
 	s.Accuracy, _ = measure.Find(s.Measures, measure.Accuracy.Name)

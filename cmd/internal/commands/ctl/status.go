@@ -141,6 +141,9 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record, left 
 	fmt.Fprintf(w, "job\t%s: %s, %s %d of %d%s\n", s.Job, stateInWords(s), words.step, s.Step, s.Steps, age)
 	loss, evaluation := follow.FormatMeasures(s)
 	fmt.Fprintf(w, "progress\t%s, %s, %.1f %ss/s, %.1f MB/s\n", loss, evaluation, s.StepsPerSec, words.step, s.MBPerSec)
+	if s.Saving > 0 && !s.Ended() {
+		fmt.Fprintf(w, "lossless\tcoding saves %.0f %% of the bytes on the links\n", 100*s.Saving)
+	}
 	if s.Privacy != nil {
 		fmt.Fprintf(w, "privacy\t%v; the budget is %v\n", s.Privacy, rec.Spec.Privacy.Epsilon)
 	}
