@@ -34,6 +34,7 @@ var contents = []chapter{
 		{"evaluation.md", "Evaluation", 750, "How do the processes share validation?"},
 		{"optimizers.md", "Optimizers", 1200, "Which optimizers and schedules work, and where do they run? Can I use my own?"},
 		{"performance.md", "Performance and memory", 1800, "Why is my run slow? How much memory and disk do I need? How do I use GPUs, bfloat16 and compression?"},
+		{"lossless.md", "Lossless coding", 1000, "How many bytes does coding save on a slow link? What does it cost, and how do I turn it off?"},
 		{"diloco.md", "DiLoCo", 1000, "How do I train between sites, over a slow network?"},
 		{"embeddings.md", "Embedding tables", 800, "How do I train tables that do not fit on a GPU?"},
 		{"shadow.md", "Averaged and reference models", 550, "How do I keep a moving average (EMA) or a frozen copy of the weights?"},

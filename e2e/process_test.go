@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -94,7 +95,19 @@ func environment(t *testing.T) []string {
 			env = append(env, e)
 		}
 	}
+	if variable, ok := testVariables.Load(t); ok {
+		env = append(env, variable.(string))
+	}
 	return env
+}
+
+// testVariables holds a further NAME=VALUE for the processes of some tests, which may run in parallel with others.
+var testVariables sync.Map
+
+// setVariable gives the processes that t starts a variable, until unset is called.
+func setVariable(t *testing.T, variable string) (unset func()) {
+	testVariables.Store(t, variable)
+	return func() { testVariables.Delete(t) }
 }
 
 // userToken returns the token of the brokers that tests start without a credential. Clients find it by themselves,

@@ -68,8 +68,8 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	out := sink{to: to}
 	out.put(received, float64(t.In))
 	out.put(sent, float64(t.Out))
-	out.put(codingSaved, float64(t.SavedIn), "received")
-	out.put(codingSaved, float64(t.SavedOut), "sent")
+	out.put(savedReceived, float64(t.SavedIn))
+	out.put(savedSent, float64(t.SavedOut))
 	if t.Dropped != nil {
 		out.put(dropped, float64(*t.Dropped))
 	}

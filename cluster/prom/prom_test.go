@@ -23,7 +23,7 @@ type source []node.Part
 
 func (n source) Parts(context.Context) []node.Part { return n }
 func (n source) Traffic() node.Traffic {
-	return node.Traffic{In: 1, Out: 2, Dropped: new(uint64)}
+	return node.Traffic{In: 1, Out: 2, SavedIn: 3, SavedOut: 4, Dropped: new(uint64)}
 }
 
 // crowded is a federated job of thousands of clients, whose names are as strange as names
@@ -122,7 +122,7 @@ func TestValues(t *testing.T) {
 		`tributary_rank_awaited_seconds_total{job_name="a",rank="3"} 4`, `tributary_rank_awaited_seconds_total{job_name="a",rank="other"} 5`,
 		`tributary_pushes_total{job_name="a",result="applied"} 35`, `tributary_pushes_total{job_name="a",result="refused"} 10`,
 		`tributary_round_clients_total{job_name="a",outcome="counted"} 4000`, `tributary_round_clients_total{job_name="a",outcome="dropped"} 30`,
-		`tributary_received_bytes_total 1`,
+		`tributary_received_bytes_total 1`, `tributary_saved_received_bytes_total 3`, `tributary_saved_sent_bytes_total 4`,
 	} {
 		if !strings.Contains(w.Body.String(), want+"\n") {
 			t.Errorf("%s is missing", want)

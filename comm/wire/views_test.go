@@ -37,6 +37,7 @@ var viewCases = []struct {
 	{[]Kind{Lookup, Scan, Found, Input, Received}, Attempt{4}, always(AttemptOf), Header{At: 4}},
 	{[]Kind{Pull, Sent, Waiting}, MissedProbe{}, optional(MissedProbeOf), Header{Seq: 1}},
 	{[]Kind{Address}, Sockets{3}, always(SocketsOf), Header{Count: 3}},
+	{[]Kind{Alive}, Carried{5, 6}, always(CarriedOf), Header{Lo: 5, Hi: 6}},
 	{[]Kind{State}, SameState{Len: 2, Castagnoli: 3, IEEE: 4}, optional(SameStateOf), Header{Count: 2, CRC: 3, Seq: 4}},
 	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},
 	{[]Kind{Beat}, Uplink{Broker: "b", Remote: true}, always(UplinkOf), Header{Broker: "b", Hi: 1}},
