@@ -57,7 +57,7 @@ func (l *link) prepare(it *item) {
 		l.carried.Sent(len(it.frame.Bytes), 0)
 		return
 	}
-	raw, c := it.frame.Len(), l.coding
+	raw, c := sealedLen(it.frame), l.coding
 	if c == nil || raw <= coding.LeastBytes {
 		l.carried.Sent(raw, 0)
 		return
@@ -66,10 +66,12 @@ func (l *link) prepare(it *item) {
 	if c.forced || c.waits.isLimit() {
 		c.encode(it)
 	}
-	n := it.frame.Len()
+	n := sealedLen(it.frame)
 	c.Count(job, n, max(0, raw-n))
 	l.carried.Sent(n, max(0, raw-n))
 }
+
+func sealedLen(f *comm.Frame) int { return len(f.Seal()) + len(f.Lent) }
 
 // encode replaces the line and the frame of it with their coded forms, if it has any.
 func (c *linkCoding) encode(it *item) {

@@ -90,7 +90,7 @@ func TestRouterChangesItsSession(t *testing.T) {
 func TestSilentConnectionIsClosed(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
-			e := &Endpoint{opts: EndpointOptions{Logger: slog.New(slog.DiscardHandler)}, links: map[*link]struct{}{}}
+			e := &Endpoint{opts: EndpointOptions{Logger: slog.New(slog.DiscardHandler)}, port: comm.NewMemory().Port(), links: map[*link]struct{}{}}
 			if secure {
 				var err error
 				if e.opts.Certificate, err = NewCertificate(""); err != nil {

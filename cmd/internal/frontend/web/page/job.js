@@ -39,7 +39,7 @@ export function jobPage(main, id) {
     const now = stuck ? 0 : s.steps_per_second || 0;
     const list = [[s.step > s.steps ? int(s.step) : `${int(s.step)} of ${int(s.steps)}`, unit + 's'], [left, 'left'], [going && rate(now), unit + 's/s'], [m.seconds && (m.seconds < 10 ? m.seconds.toFixed(1) + ' s' : span(m.seconds)), 'long'],
       [s.loss && figure(s.loss), 'loss'], ...(s.measures || []).slice(0, 2).map((x) => [valued(x.value, x), x.title]), [s.checkpoint && int(s.checkpoint), 'latest checkpoint'],
-      [going && !stuck && s.lossless_saving && rate(s.mb_per_second || 0), `MB/s, ${whole(s.lossless_saving || 0)} saved by coding`]];
+      [now && s.saving && rate(s.mb_per_second), `MB/s, ${whole(s.saving)} saved`]];
     fill(facts, list, () => list.filter((f) => f[0]).map(([v, k]) => el('span', {}, el('b', {}, v), ' ' + k)));
     say.say(m.say);
     link(m.live && !m.last ? 'live' : '', m.reading < 1 ? `reading, ${whole(m.reading)}` : m.last && m.live ? 'ended just now' : !m.live ? 'as it was left' : s.age_seconds > 2.5 ? `as of ${span(s.age_seconds)} ago` : 'live');
