@@ -20,8 +20,8 @@ import (
 // a process of this test run.
 var binDir string
 
-// quick has the tests that -short leaves. `make test-slow` runs the others.
-const quick = "^(TestKillWorkerAndServer|TestCodedJob)$"
+// quick is the test that -short leaves. `make test-slow` runs the others.
+const quick = "^TestKillWorkerAndServer$"
 
 func TestMain(m *testing.M) {
 	flag.Parse()
