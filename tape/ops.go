@@ -48,15 +48,18 @@ const (
 func binary(o op, a, b Value) Value {
 	x, y := a.node(), b.node()
 	rows, cols := side(x, y, x.rows, y.rows), side(x, y, x.cols, y.cols)
-	v, d := a.t.push(o, rows, cols, a.i, b.i)
+	v, _ := a.t.push(o, rows, cols, a.i, b.i)
 	x, y = a.node(), b.node() // push may have moved them
-	if len(x.data) == len(d) && len(y.data) == len(d) {
-		elements(o, d, x.data, y.data)
-		return v
-	}
-	for i := range rows {
-		elements(o, d[i*cols:(i+1)*cols], x.row(i), y.row(i))
-	}
+	byRows(v.node(), x, y, func(d, x, y *node, lo, hi int) {
+		if len(x.data) == len(d.data) && len(y.data) == len(d.data) {
+			lo, hi = lo*d.cols, hi*d.cols
+			elements(d.op, d.data[lo:hi], x.data[lo:hi], y.data[lo:hi])
+			return
+		}
+		for i := lo; i < hi; i++ {
+			elements(d.op, d.row(i), x.row(i), y.row(i))
+		}
+	})
 	return v
 }
 
@@ -165,10 +168,18 @@ func unary(o op, a Value, k float64, f func(float64) float64) Value {
 	n := a.node()
 	v, d := a.t.push(o, n.rows, n.cols, a.i, none)
 	v.node().k = k
-	for i, x := range a.node().data {
-		d[i] = f(x)
+	if x := a.node().data; len(x) < large {
+		apply(f, d, x)
+	} else {
+		inParts(len(x), func(lo, hi int) { apply(f, d[lo:hi], x[lo:hi]) })
 	}
 	return v
+}
+
+func apply(f func(float64) float64, d, x []float64) {
+	for i, x := range x {
+		d[i] = f(x)
+	}
 }
 
 // Scale returns k·a.
@@ -274,15 +285,16 @@ func (a Value) Reverse(k float64) Value {
 
 // SumRows returns a column vector that holds the sum of each row of a.
 func (a Value) SumRows() Value {
-	v, d := a.t.push(across, a.node().rows, 1, a.i, none)
-	n := a.node()
-	for i := range d {
-		var sum float64
-		for _, x := range n.row(i) {
-			sum += x
+	v, _ := a.t.push(across, a.node().rows, 1, a.i, none)
+	byRows(v.node(), a.node(), nil, func(d, a, _ *node, lo, hi int) {
+		for i := lo; i < hi; i++ {
+			var sum float64
+			for _, x := range a.row(i) {
+				sum += x
+			}
+			d.data[i] = sum
 		}
-		d[i] = sum
-	}
+	})
 	return v
 }
 
@@ -351,16 +363,17 @@ func greatest(x []float64) float64 {
 
 // LogSumExp returns a column vector that holds ln Σ eᵃ of each row. Rows must not be empty.
 func (a Value) LogSumExp() Value {
-	v, d := a.t.push(lse, a.node().rows, 1, a.i, none)
-	n := a.node()
-	for i := range d {
-		row := n.row(i)
-		top, sum := greatest(row), 0.0
-		for _, x := range row {
-			sum += math.Exp(x - top)
+	v, _ := a.t.push(lse, a.node().rows, 1, a.i, none)
+	byRows(v.node(), a.node(), nil, func(d, a, _ *node, lo, hi int) {
+		for i := lo; i < hi; i++ {
+			row := a.row(i)
+			top, sum := greatest(row), 0.0
+			for _, x := range row {
+				sum += math.Exp(x - top)
+			}
+			d.data[i] = top + math.Log(sum)
 		}
-		d[i] = top + math.Log(sum)
-	}
+	})
 	return v
 }
 

@@ -47,7 +47,10 @@ class _Child:
         for part in (line, *(x.reshape(-1).data for x in matrices)):
             self.socket.sendall(part)
         reply = self._receive()
-        columns = [(c["name"], np.empty((c["rows"], c["cols"]), "<f8")) for c in reply.get("columns", [])]
+        columns = [
+            (c["name"], np.empty((c["rows"], c["cols"]), "<f4" if c.get("float32") else "<f8"))
+            for c in reply.get("columns", [])
+        ]
         for _, x in columns:
             if x.size and self._replies.readinto(x.data) < x.nbytes:
                 raise ConnectionError("the child closed its socket")
@@ -97,7 +100,7 @@ if hasattr(os, "register_at_fork"):
 def ask(
     op: str, settings: dict, columns: Matrices = (), by: Sequence[str] = (), along: Matrices = ()
 ) -> tuple[dict[str, Any], Matrices]:
-    """Sends a request, and returns the reply and its columns."""
+    """Sends a request, and returns the reply and its columns. Matrices are float32 or float64."""
     global _child
     numbers = sum(x.size for _, x in (*columns, *along))
     if numbers > MAX_NUMBERS:
@@ -106,11 +109,11 @@ def ask(
             "pass log-probabilities or a smaller batch"
         )
     shapes = {
-        key: [{"name": name, "rows": x.shape[0], "cols": x.shape[1]} for name, x in part]
+        key: [{"name": name, "rows": x.shape[0], "cols": x.shape[1], "float32": x.itemsize == 4} for name, x in part]
         for key, part in (("columns", columns), ("along", along))
     }
     line = json.dumps({"op": op, **settings, **shapes, "by": list(by)}).encode() + b"\n"
-    matrices = [np.ascontiguousarray(x, "<f8") for _, x in (*columns, *along)]
+    matrices = [np.ascontiguousarray(x, f"<f{x.itemsize}") for _, x in (*columns, *along)]
     with _lock:
         for _ in range(2):
             child = _child = _child or _Child()

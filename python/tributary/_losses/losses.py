@@ -199,12 +199,17 @@ def _initial(tensor: dict) -> torch.Tensor:
     return x.normal_(0, scale) if kind == "normal" else x.fill_(scale if kind == "constant" else 0)
 
 
-def _matrices(batch: Mapping[str, torch.Tensor]) -> Matrices:
-    """Copies tensors to float64 matrices.
+def _travels_as(x: torch.Tensor) -> torch.dtype:
+    return torch.float32 if x.is_floating_point() and x.dtype != torch.float64 else torch.float64
 
-    A vector becomes a column, and the leading dimensions of a larger tensor become rows.
+
+def _matrices(batch: Mapping[str, torch.Tensor]) -> Matrices:
+    """Converts tensors to matrices without loss.
+
+    A vector becomes a column, and the leading dimensions of a larger tensor become rows. A second derivative reads
+    them again, so they are copies, except where autograd notices a change.
     """
-    arrays = {name: x.detach().cpu().to(torch.float64, copy=True).numpy() for name, x in batch.items()}
+    arrays = {name: x.detach().cpu().to(_travels_as(x), copy=not x.requires_grad).numpy() for name, x in batch.items()}
     return [
         (name, x.reshape(x.size, 1) if x.ndim < 2 else x.reshape(int(np.prod(x.shape[:-1])), x.shape[-1]))
         for name, x in arrays.items()
@@ -241,7 +246,7 @@ def _like_variables(matrices: Matrices, variables: Sequence[torch.Tensor]) -> li
     They keep at least float32 until autograd has scaled them, or float16 would underflow.
     """
     return [
-        torch.from_numpy(g).reshape(x.shape).to(torch.promote_types(x.dtype, torch.float32), copy=True).to(x.device)
+        torch.from_numpy(g).reshape(x.shape).to(torch.promote_types(x.dtype, torch.float32)).to(x.device)
         for (_, g), x in zip(matrices, variables)
     ]
 

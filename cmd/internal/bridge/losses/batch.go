@@ -18,7 +18,9 @@ type matrix struct {
 	Name string `json:"name"`
 	Rows int    `json:"rows"`
 	Cols int    `json:"cols"`
-	data []float64
+	// Float32 says that the numbers travel as float32, and not as float64. A derivative travels like its column.
+	Float32 bool `json:"float32,omitempty"`
+	data    []float64
 }
 
 var (

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"tributary/comm/wire"
 	"tributary/objective"
 	"tributary/tape"
 )
@@ -23,13 +22,13 @@ const (
 	opPrepare    = "prepare"
 )
 
-// maxLine limits the bytes in a request's JSON line, and maxNumbers limits how many float64 values follow that line.
+// maxLine limits the bytes in a request's JSON line, and maxNumbers limits how many numbers follow that line.
 const (
 	maxLine    = 1 << 20
 	maxNumbers = 1 << 27
 )
 
-// request is a line of JSON. The numbers of Columns and then those of Along follow it, as little-endian float64.
+// request is a line of JSON. The numbers of Columns and then those of Along follow it, in little-endian order.
 type request struct {
 	Op string `json:"op"`
 	settings
@@ -51,7 +50,7 @@ type scratch struct {
 // scratches lets the garbage collector free the memory of a process that gets no more requests.
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// reply is the answer to a request: a line of JSON, followed by the data of Columns as little-endian float64.
+// reply is the answer to a request: a line of JSON, followed by the numbers of Columns.
 type reply struct {
 	Error       string       `json:"error,omitempty"`
 	Description *description `json:"description,omitempty"`
@@ -102,7 +101,7 @@ func readRequest(r *bufio.Reader, s *scratch) (*request, error) {
 				return nil, fmt.Errorf("%s is %d×%d: want at most %d numbers in a batch", m.Name, m.Rows, m.Cols, maxNumbers)
 			}
 			room -= m.Rows * m.Cols
-			if m.data, err = s.readNumbers(r, m.Rows*m.Cols); err != nil {
+			if err := s.readNumbers(r, m); err != nil {
 				return nil, fmt.Errorf("%s: %w", m.Name, err)
 			}
 		}
@@ -110,28 +109,12 @@ func readRequest(r *bufio.Reader, s *scratch) (*request, error) {
 	return q, nil
 }
 
-// readNumbers reads n float64 values. It allocates as they arrive, so that a false n cannot waste memory.
-func (s *scratch) readNumbers(r *bufio.Reader, n int) ([]float64, error) {
-	const piece = 1 << 13
-	start := len(s.numbers)
-	for have := 0; have < n; have = len(s.numbers) - start {
-		b, err := r.Peek(8 * min(n-have, piece))
-		if err != nil {
-			return nil, err
-		}
-		s.numbers = slices.Grow(s.numbers, len(b)/8)[:start+have+len(b)/8]
-		wire.CopyFloat64s(s.numbers[start+have:], b)
-		_, _ = r.Discard(len(b)) // The bytes are buffered, so this cannot fail.
-	}
-	return slices.Clip(s.numbers[start:]), nil
-}
-
 func writeReply(w *bufio.Writer, a *reply) error {
 	if err := json.NewEncoder(w).Encode(a); err != nil {
 		return err
 	}
 	for _, m := range a.Columns {
-		if _, err := w.Write(wire.Bytes64(m.data)); err != nil {
+		if err := writeNumbers(w, &m); err != nil {
 			return err
 		}
 	}
@@ -218,9 +201,11 @@ func (f *formula) evaluate(q *request) ([]matrix, error) {
 		}
 		grads = f.Along(vectors...)
 	}
-	out := []matrix{{"loss", 1, 1, []float64{value}}}
+	out := []matrix{{Name: "loss", Rows: 1, Cols: 1, data: []float64{value}}}
 	for i, g := range grads {
-		out = append(out, named(q.By[i], g))
+		m := named(q.By[i], g)
+		m.Float32 = slices.ContainsFunc(q.Columns, func(c matrix) bool { return c.Name == m.Name && c.Float32 })
+		out = append(out, m)
 	}
 	for _, t := range f.tensors {
 		if t.Buffer {
@@ -243,4 +228,6 @@ func (f *formula) predict(b *objective.Batch) tape.Value {
 	return b.Get("logits")
 }
 
-func named(name string, v tape.Value) matrix { return matrix{name, v.Rows(), v.Cols(), v.Data()} }
+func named(name string, v tape.Value) matrix {
+	return matrix{Name: name, Rows: v.Rows(), Cols: v.Cols(), data: v.Data()}
+}

@@ -38,8 +38,9 @@ func TestServe(t *testing.T) {
 	if !strings.Contains(replies[0].Error, "logits 1×2") || replies[1].Error != "" {
 		t.Errorf("got %+v, want an error that names the shapes and then a result", replies)
 	}
-	if got, err := new(scratch).readNumbers(r, 3); err != nil || !slices.Equal(got, []float64{math.Ln2, 0.5, -0.5}) {
-		t.Errorf("got the value and gradient %v (%v)", got, err)
+	got := matrix{Rows: 3, Cols: 1}
+	if err := new(scratch).readNumbers(r, &got); err != nil || !slices.Equal(got.data, []float64{math.Ln2, 0.5, -0.5}) {
+		t.Errorf("got the value and gradient %v (%v)", got.data, err)
 	}
 }
 
@@ -54,7 +55,7 @@ func TestServeEndsOnBrokenRequests(t *testing.T) {
 func TestBatchBeyondTheMemoryIsRefused(t *testing.T) {
 	q := request{Op: opEvaluate, settings: settings{Rule: "neural_ndcg"}, By: []string{"scores"}, memory: 1e7}
 	for _, name := range []string{"scores", "relevance", "list"} {
-		q.Columns = append(q.Columns, matrix{name, 100_000, 1, make([]float64, 100_000)})
+		q.Columns = append(q.Columns, matrix{Name: name, Rows: 100_000, Cols: 1, data: make([]float64, 100_000)})
 	}
 	if _, err := answer(&q); err == nil || !strings.Contains(err.Error(), "half of the memory") {
 		t.Errorf("got %v", err)
