@@ -59,8 +59,9 @@ class Samples:
 
     def changed(self, exact: bool) -> list[str]:
         """Returns the names of the tensors that have other values now. Unless `exact`, rounding errors do not count."""
-        return guarded(self._changed, otherwise=[])(exact) if self._values else []
+        return self._values and self._changed(exact) or []
 
+    @guarded
     def _changed(self, exact: bool) -> list[str]:
         now = self._take()
         if len(now) == len(self._values) and all(

@@ -10,6 +10,7 @@ from typing import Any, Iterable, Iterator, Optional, Sequence
 import numpy as np
 import torch
 
+from .._base.attributes import replacing as replacing
 from .._base.inspection import attributes_of
 from .._base.reach import CALLABLES, Reach, Variable, value_of
 from .._base.script_files import is_library
@@ -317,16 +318,3 @@ def forward_hook_of_script(model: torch.nn.Module) -> Optional[str]:
         if not is_library(getattr(hook, "__module__", None) or ""):
             return getattr(hook, "__qualname__", type(hook).__name__)
     return None
-
-
-@contextlib.contextmanager
-def replacing(target: object, /, **values: Any) -> Iterator[None]:
-    """Gives one object other attributes within a block."""
-    before = {name: vars(target)[name] for name in values if name in vars(target)}
-    vars(target).update(values)
-    try:
-        yield
-    finally:
-        for name in values:
-            del vars(target)[name]
-        vars(target).update(before)

@@ -11,6 +11,7 @@ from typing import Any, Collection, ContextManager, Iterator, Mapping, Sequence
 
 import numpy as np
 
+from .._base.attributes import replacing
 from .._base.seed_of import seed_of
 
 
@@ -117,7 +118,9 @@ def seeded(value: int) -> Iterator[None]:
 
 def seed(value: int) -> None:
     """Seeds the global generators as a `TorchClient` does before it trains."""
-    _seed(value, [sys.modules["torch"]] if "torch" in sys.modules else [])
+    # For each kind of device that is not in use yet, torch would format the whole stack, which takes a millisecond.
+    with replacing(sys, tracebacklimit=0):
+        _seed(value, [sys.modules["torch"]] if "torch" in sys.modules else [])
 
 
 def _seed(value: int, of_torch: Sequence[Any]) -> None:
