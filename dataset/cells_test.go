@@ -40,8 +40,11 @@ func FuzzEachMember(f *testing.F) {
 		var want map[string]json.RawMessage
 		isObject := json.Unmarshal(text, &want) == nil && want != nil
 		got := map[string]string{}
-		take := eachMember(func(key, value string) error { got[key] = value; return nil })
-		err := json.Unmarshal(text, &take)
+		var value json.RawMessage
+		err := json.Unmarshal(text, &value)
+		if err == nil {
+			err = eachMember(value, func(key, value string) error { got[key] = value; return nil })
+		}
 		if (err == nil) != isObject || isObject && !maps.EqualFunc(got, want, func(a string, b json.RawMessage) bool { return a == string(b) }) {
 			t.Errorf("%s: got %q, %v, want %q", text, got, err, want)
 		}

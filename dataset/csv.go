@@ -86,6 +86,9 @@ func (s *Source) readDataFile(data *dataFile, sum *Summary) (*Examples, *Schema,
 		if c.Levels != nil && r.numbers != nil {
 			asText = append(asText, c.At)
 		}
+		if s := &v.columns[c.At].dates; s.dates > 0 && (c.Written == nil || c.Written.Date == "" || c.Written.Date == timesOfDay) {
+			asText = append(asText, c.At) // A given schema expects no dates there.
+		}
 	}
 	if v.header {
 		if _, err := r.next(); err == io.EOF {

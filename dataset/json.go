@@ -37,6 +37,10 @@ func (f *nonFinite) Read(p []byte) (int, error) {
 }
 
 func (f *nonFinite) convert(out, in []byte) []byte {
+	if !f.inWord && !f.minus && !f.escaped && !bytes.HasSuffix(in, []byte("-")) && !holdsAny(in, `NI\`) {
+		f.inString = f.inString != (bytes.Count(in, []byte(`"`))%2 == 1)
+		return append(out, in...)
+	}
 	for _, c := range in {
 		if f.inString {
 			f.inString, f.escaped = f.escaped || c != '"', !f.escaped && c == '\\'
@@ -57,6 +61,11 @@ func (f *nonFinite) convert(out, in []byte) []byte {
 	return out
 }
 
+// holdsAny is like bytes.ContainsAny, and many times as fast for long texts that lack the bytes.
+func holdsAny(text []byte, set string) bool {
+	return strings.ContainsFunc(set, func(c rune) bool { return bytes.IndexByte(text, byte(c)) >= 0 })
+}
+
 // member is a key of a JSON object with its value.
 type member struct {
 	key   string
@@ -67,18 +76,16 @@ var errNoObject = errors.New("is no object")
 
 // members lists the members of a valid JSON value in their order, if it is an object.
 func members(object []byte) (all []member, err error) {
-	err = eachMember(func(key, value string) error {
+	err = eachMember(object, func(key, value string) error {
 		all = append(all, member{key, json.RawMessage(value)})
 		return nil
-	}).UnmarshalJSON(object)
+	})
 	return all, err
 }
 
-// eachMember decodes an object by taking its keys, with their values as JSON. That is several times as fast as a map.
-type eachMember func(key, value string) error
-
-// UnmarshalJSON relies on the decoder, which has found b valid.
-func (take eachMember) UnmarshalJSON(b []byte) error {
+// eachMember passes each key of an object to take, with its value as JSON. That is several times as fast as decoding
+// it. A decoder must have found b valid.
+func eachMember(b []byte, take func(key, value string) error) error {
 	if b[0] != '{' {
 		return errNoObject
 	}

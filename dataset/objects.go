@@ -3,21 +3,23 @@ package dataset
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // objectReader reads rows as JSON objects: one on each line, or all in a list.
 type objectReader struct {
-	dec   *json.Decoder
+	dec   *jsontext.Decoder
 	guard *guard
 	list  bool
 	n     int // of the last row, counted from 1
 
-	rest          io.Reader // The text that dec has not read.
+	first         jsontext.Value // The first row, if start has read it and next has not.
 	started       bool
 	firstListOnly bool // What follows the first list is ignored.
 }
@@ -45,16 +47,18 @@ func (s *Source) objects(br *bufio.Reader, g *guard) *objectReader {
 	return o
 }
 
-func (o *objectReader) decode(r io.Reader) { o.rest, o.dec = r, json.NewDecoder(r) }
+func (o *objectReader) decode(r io.Reader) {
+	o.dec = jsontext.NewDecoder(r, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+}
 
 // start reads the beginning of the text. If its first object has nothing but lists and objects, it is the whole data frame and not a row.
 func (o *objectReader) start() error {
 	if o.list {
-		_, err := o.dec.Token()
+		_, err := o.dec.ReadToken()
 		return err
 	}
-	var first json.RawMessage
-	if err := o.dec.Decode(&first); errors.Is(err, errEndless) {
+	first, err := o.dec.ReadValue()
+	if errors.Is(err, errEndless) {
 		return fmt.Errorf("is one JSON object of more than %d MiB: %s", maxRecord>>20, writeRecords)
 	} else if err != nil {
 		return o.explain(err)
@@ -64,10 +68,10 @@ func (o *objectReader) start() error {
 		return o.explain(err)
 	}
 	if len(all) == 0 || !every(all, member.nested) {
-		o.decode(io.MultiReader(bytes.NewReader(first), o.dec.Buffered(), o.rest))
+		o.first = first
 		return nil
 	}
-	if o.dec.More() {
+	if _, err := o.dec.ReadToken(); err != io.EOF {
 		return fmt.Errorf("every value of row 1 is a list or an object, such as %.40q: want a number or a word in each cell%s", all[0].key, pairsAdvice(keysOf(all)))
 	}
 	lines, err := transposed(all)
@@ -75,30 +79,37 @@ func (o *objectReader) start() error {
 	return err
 }
 
-// next decodes the next object into v.
-func (o *objectReader) next(v any) error {
+// next passes the members of the next object to take.
+func (o *objectReader) next(take func(key, value string) error) (err error) {
 	if o.guard.left = maxRecord; !o.started {
 		o.started = true
 		if err := o.start(); err != nil {
 			return err
 		}
 	}
-	for o.list && !o.dec.More() { // Files that were concatenated have one list after the other.
-		if _, err := o.dec.Token(); err != nil {
+	for o.list && o.dec.PeekKind() == ']' { // Files that were concatenated have one list after the other.
+		if _, err := o.dec.ReadToken(); err != nil {
 			return o.explain(err)
 		}
 		if o.firstListOnly {
 			return io.EOF
 		}
-		if t, err := o.dec.Token(); err == io.EOF {
+		if t, err := o.dec.ReadToken(); err == io.EOF {
 			return err
-		} else if t != json.Delim('[') {
+		} else if t.Kind() != '[' {
 			return fmt.Errorf("after row %d: the list has ended, and something else follows it", o.n)
 		}
 	}
-	if err := o.dec.Decode(v); err == io.EOF && !o.list {
-		return err
-	} else if err != nil {
+	object := o.first
+	if o.first = nil; object == nil {
+		if object, err = o.dec.ReadValue(); err == io.EOF && !o.list {
+			return err
+		}
+	}
+	if err == nil {
+		err = eachMember(object, take)
+	}
+	if err != nil {
 		return o.explain(err)
 	}
 	o.n++
@@ -107,16 +118,16 @@ func (o *objectReader) next(v any) error {
 
 // explain says what is wrong with the next row.
 func (o *objectReader) explain(err error) error {
-	var syntax *json.SyntaxError
+	var syntax *jsontext.SyntacticError
 	switch {
-	case err == io.EOF || err == io.ErrUnexpectedEOF:
+	case err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("row %d: the JSON ends too early: is the file truncated?", o.n+1)
 	case errors.As(err, &syntax):
-		return fmt.Errorf("row %d is not valid JSON: %w", o.n+1, err)
-	case errors.As(err, new(*json.UnmarshalTypeError)) || errors.Is(err, errNoObject):
+		return fmt.Errorf("row %d is not valid JSON: %w", o.n+1, syntax.Err)
+	case errors.Is(err, errNoObject):
 		return fmt.Errorf("row %d: want a JSON object on each line, or a list of objects", o.n+1)
 	}
-	return fmt.Errorf("row %d: %w", o.n+1, err)
+	return fmt.Errorf("row %d: %w", o.n+1, cmp.Or(errors.Unwrap(err), err)) // The decoder wraps the errors of its reader.
 }
 
 // nestedCell stands for a list, an object or binary data. Such a column is an error only if it is used.
@@ -141,8 +152,9 @@ func jsonCell(value string) (cell string, isNumber bool) {
 // objectKeys lists the columns of a text of JSON objects, in the order in which they come.
 func objectKeys(rows *objectReader) (names []string, err error) {
 	known := map[string]bool{}
-	note := eachMember(func(key, _ string) error {
-		if known[key] {
+	at := 0 // Most objects have their keys in the same order, and a comparison is faster than a map.
+	note := func(key, _ string) error {
+		if at++; at <= len(names) && names[at-1] == key || known[key] {
 			return nil
 		}
 		if len(names) == maxColumns {
@@ -151,9 +163,10 @@ func objectKeys(rows *objectReader) (names []string, err error) {
 		key = strings.Clone(key)
 		known[key], names = true, append(names, key)
 		return nil
-	})
+	}
 	for err == nil {
-		err = rows.next(&note)
+		at = 0
+		err = rows.next(note)
 	}
 	if err == io.EOF {
 		err = nil
@@ -168,12 +181,17 @@ func objectRows(rows *objectReader, keys []string) *rowReader {
 	for i, key := range keys {
 		columns[key] = i
 	}
-	put := eachMember(func(key, value string) error {
-		if i, ok := columns[key]; ok {
+	i := -1
+	put := func(key, value string) error {
+		ok := true
+		if i = (i + 1) % max(1, len(keys)); i == len(keys) || keys[i] != key {
+			i, ok = columns[key]
+		}
+		if ok {
 			cells[i], _ = jsonCell(value)
 		}
 		return nil
-	})
+	}
 	named := false
 	read := func() ([]string, int, error) {
 		if !named {
@@ -182,7 +200,7 @@ func objectRows(rows *objectReader, keys []string) *rowReader {
 			return cells, 0, nil
 		}
 		clear(cells)
-		if err := rows.next(&put); err != nil {
+		if err := rows.next(put); err != nil {
 			return nil, 0, err
 		}
 		return cells, rows.n, nil

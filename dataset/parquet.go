@@ -27,6 +27,9 @@ type ColumnReader interface {
 type Cells struct {
 	Numbers []float64 // A missing cell is NaN.
 	Text    []string  // A missing cell is empty. The others are written as in a CSV file.
+	// Layout is [time.RFC3339] or [time.DateOnly] if Numbers has dates. Those are whole seconds since 1970 in UTC, in years
+	// of four digits.
+	Layout string
 }
 
 // openParquet is nil in a program that does not link the Parquet library.
@@ -110,6 +113,11 @@ func columnRows(r ColumnReader, rules reading.Rules) *rowReader {
 				cell = c.Text[row]
 			case c.Numbers == nil:
 				cell = nestedCell
+			case c.Layout != "" && math.IsNaN(c.Numbers[row]):
+			case c.Layout != "" && t.storesDates:
+				cell, x = c.Layout, c.Numbers[row]
+			case c.Layout != "":
+				cell = asTime(c.Numbers[row]).Format(c.Layout)
 			case t.types[i].Classes != nil:
 				cell = t.types[i].className(c.Numbers[row])
 			case math.Abs(c.Numbers[row]) > math.MaxFloat32:

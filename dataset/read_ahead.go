@@ -38,8 +38,9 @@ type rowBatch struct {
 	err     error // follows the rows
 }
 
-// readAhead takes t over. The caller must call stop.
+// readAhead takes t over. The caller must call stop, and spell the stored dates whose text it needs.
 func (t *rowReader) readAhead() *rowsAhead {
+	t.storesDates = true
 	a := &rowsAhead{numbers: slices.Clone(t.numbers), batch: &rowBatch{}, quit: make(chan struct{}),
 		full: make(chan *rowBatch, rowBatches), empty: make(chan *rowBatch, rowBatches)}
 	for range rowBatches - 1 {

@@ -485,10 +485,14 @@ func (r *Reader) objects(s *Schema, g *guard) {
 	r.enc, r.keys = s.encoder(numerals{}, r.from.Rules), map[string]bool{}
 	rows, cells := newObjects(r.buffer, g), make([]string, s.Cells)
 	columns, stored := append([]Column{s.Label}, s.Columns...), r.startJudging(s, 0)
-	narrows := r.narrows(s)
+	narrows, object := r.narrows(s), map[string]string{}
+	put := func(key, value string) error {
+		object[key] = value
+		return nil
+	}
 	r.next = func(x []float32) (Row, error) {
-		var object map[string]json.RawMessage
-		if err := rows.next(&object); err != nil {
+		clear(object)
+		if err := rows.next(put); err != nil {
 			return Row{}, err
 		}
 		for i := range columns {
@@ -503,7 +507,7 @@ func (r *Reader) objects(s *Schema, g *guard) {
 			if present {
 				r.keys[c.key()] = true
 			}
-			cell, isNumber := jsonCell(string(value))
+			cell, isNumber := jsonCell(value)
 			if narrows {
 				cell = narrowNumber(cell)
 			}

@@ -69,8 +69,8 @@ type column struct {
 	hugeLine                int
 	longText                bool // The levels were given up because of a cell of more than maxWord bytes.
 	dates                   dateSurvey
-	index                   *indexSurvey       // It is nil unless the column may be an index.
-	stored                  map[float64]*level // The levels of cells that the file stores as numbers.
+	index                   *indexSurvey  // It is nil unless the column may be an index.
+	stored                  []storedLevel // The levels of stored numbers that have not been spelled, in ascending order.
 	text                    textSource
 	hasPoints               bool // Numbers between commas have decimal points. It is set only for a site's part.
 	storedIndex             bool // The file declares the column as the index of a data frame.
@@ -159,6 +159,9 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 		v.part, v.repeats = rest.part, rest.repeats
 		v.add(row, rest.numbers, rest.line)
 	}
+	for i := range v.columns {
+		v.columns[i].spellLevels()
+	}
 	if r.header != nil {
 		v.repeats = r.header.repeats
 	}
@@ -232,10 +235,17 @@ func (v *survey) add(row []string, numbers []float64, line int) {
 		c := &v.columns[i]
 		var x float64
 		kind := number
-		if isStored(numbers, i) && cell == "" {
+		switch stored := isStored(numbers, i); {
+		case stored && cell == "":
 			x = numbers[i]
 			c.noteStored(x, line)
-		} else {
+		case stored && isLayout(cell) && c.noteStoredDate(numbers[i]):
+			kind = word
+		default:
+			if stored && isLayout(cell) {
+				spell(row, numbers, i)
+				cell = row[i]
+			}
 			if len(c.samples) < samples {
 				c.samples = append(c.samples, strings.Clone(cell))
 			}
@@ -253,9 +263,6 @@ func (v *survey) add(row []string, numbers []float64, line int) {
 	v.noteGap(gap)
 }
 
-// isStored reports whether cell i is stored as a number. numbers is as in [rowReader].
-func isStored(numbers []float64, i int) bool { return numbers != nil && !math.IsNaN(numbers[i]) }
-
 // noteCell adds a cell that has text. The point of a stored number is no evidence on the notation of typed cells.
 func (v *survey) noteCell(c *column, cell string, line int, stored bool) (x float64, kind cellKind) {
 	if !stored {
@@ -265,31 +272,6 @@ func (v *survey) noteCell(c *column, cell string, line int, stored bool) (x floa
 	x, kind = v.note(c, cell, line)
 	c.marks = evidence
 	return x, kind
-}
-
-// noteStored adds a cell that the file stores as a number.
-func (c *column) noteStored(x float64, line int) {
-	c.numbers++
-	c.spread(x)
-	if len(c.samples) < samples {
-		c.samples = append(c.samples, numberText(x))
-	}
-	if c.levels == nil {
-		return
-	}
-	l := c.stored[x]
-	if l == nil {
-		if len(c.levels) >= c.max {
-			c.levels, c.stored = nil, nil
-			return
-		}
-		if c.stored == nil {
-			c.stored = map[float64]*level{}
-		}
-		l = &level{written: numberText(x), line: line}
-		c.stored[x], c.levels[l.written] = l, l
-	}
-	l.n++
 }
 
 // addFirst adds the first line after all others. With again it adds a duplicate of that line.
@@ -362,6 +344,7 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 	if c.levels == nil {
 		return x, kind
 	}
+	c.spellLevels()
 	key := cell
 	if kind == word {
 		key = v.key(cell)

@@ -35,6 +35,7 @@ type rowReader struct {
 	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. In Parquet, the text of such a
 	// cell is empty until spell writes it. It is nil for formats of text.
 	numbers      []float64
+	storesDates  bool              // Dates may be among the numbers. Their text is then their layout.
 	types        []ColumnType      // The types that the file declares. It is nil for formats of text.
 	uncomputed   map[int]SheetCell // As in [Declarations].
 	part         int               // The index of the folder's part that the last row came from.
@@ -52,20 +53,6 @@ func (t *rowReader) close() {
 			_ = c.Close()
 		}
 	}
-}
-
-// spell turns cell i of the last row into text if it is stored as a number, and reports whether it was.
-func (t *rowReader) spell(row []string, i int) bool { return spell(row, t.numbers, i) }
-
-func spell(row []string, numbers []float64, i int) bool {
-	if !isStored(numbers, i) {
-		return false
-	}
-	if row[i] == "" {
-		row[i] = numberText(numbers[i])
-	}
-	numbers[i] = math.NaN()
-	return true
 }
 
 const (
@@ -269,6 +256,10 @@ func (t *rowReader) next() ([]string, error) {
 			if cell == "" {
 				continue
 			}
+			if isVisibleASCII(cell[0]) && isVisibleASCII(cell[len(cell)-1]) { // Most cells need no change.
+				some = true
+				continue
+			}
 			if row[i] = strings.TrimSpace(cell); t.narrows {
 				row[i] = narrowNumber(row[i])
 			}
@@ -305,6 +296,8 @@ func (t *rowReader) next() ([]string, error) {
 		return row, nil
 	}
 }
+
+func isVisibleASCII(c byte) bool { return c > ' ' && c < utf8.RuneSelf }
 
 // openQuote names the likely cause if a row with the wrong number of cells spans several lines.
 func openQuote(row []string) string {

@@ -25,7 +25,8 @@ type column struct {
 	number func(*parquet.Value) (float64, bool)
 	// text appends a value as a CSV file has it. It is nil if number is always exact.
 	text    func([]byte, parquet.Value) []byte
-	strings bool // The file stores the values as text.
+	layout  string // as in [dataset.Cells]
+	strings bool   // The file stores the values as text.
 
 	pages  parquet.Pages
 	page   parquet.Page
@@ -54,10 +55,13 @@ func newColumn(c *parquet.Column, f *parquet.File, pandas bool) *column {
 	case *format.NullType:
 		out.text = func(b []byte, _ parquet.Value) []byte { return b }
 	case *format.DateType:
+		out.layout, out.number = time.DateOnly, func(v *parquet.Value) (float64, bool) { return date(86400*int64(v.Int32()), 1) }
 		out.text = func(b []byte, v parquet.Value) []byte {
 			return time.Unix(86400*int64(v.Int32()), 0).UTC().AppendFormat(b, time.DateOnly)
 		}
 	case *format.TimestampType:
+		parts := perSecond(t.Unit)
+		out.layout, out.number = time.RFC3339, func(v *parquet.Value) (float64, bool) { return date(v.Int64(), parts) }
 		out.text = timeText(t.Unit, kind, time.RFC3339Nano)
 	case *format.TimeType:
 		out.text = timeText(t.Unit, kind, "15:04:05.999999999")
@@ -138,14 +142,25 @@ func (c *column) integers(kind parquet.Kind, signed bool) {
 	}
 }
 
-func timeText(unit format.TimeUnit, kind parquet.Kind, layout string) func([]byte, parquet.Value) []byte {
-	perSecond := int64(1e9)
+// date converts parts of seconds since 1970 to seconds, and reports whether [dataset.Cells] can have them as a number.
+func date(n, perSecond int64) (float64, bool) {
+	const year1000, year10000 = -30610224000, 253402300800
+	seconds := n / perSecond
+	return float64(seconds), seconds*perSecond == n && year1000 <= seconds && seconds < year10000
+}
+
+func perSecond(unit format.TimeUnit) int64 {
 	switch unit.Value.(type) {
 	case *format.MilliSeconds:
-		perSecond = 1e3
+		return 1e3
 	case *format.MicroSeconds:
-		perSecond = 1e6
+		return 1e6
 	}
+	return 1e9
+}
+
+func timeText(unit format.TimeUnit, kind parquet.Kind, layout string) func([]byte, parquet.Value) []byte {
+	perSecond := perSecond(unit)
 	return func(b []byte, v parquet.Value) []byte {
 		n := v.Int64()
 		if kind == parquet.Int32 {
@@ -225,7 +240,7 @@ func (c *column) read(scratch []parquet.Value) (dataset.Cells, error) {
 	}
 	switch {
 	case exact:
-		return dataset.Cells{Numbers: c.numbers}, nil
+		return dataset.Cells{Numbers: c.numbers, Layout: c.layout}, nil
 	case c.number != nil:
 		c.cells = c.appendText(c.cells, scratch)
 	case c.binary:
