@@ -52,7 +52,7 @@ def stored(given: Input, side: int) -> tuple[Path, Path]:
 
 @row("checkpoint", "a step with a checkpoint, {} parameters", 2_000_000, "`torch.save`")
 def checkpoint(given: Input) -> tuple[Trial, Trial]:
-    side, tick = given.about(300), Steps(2, 3)
+    side, tick = given.about(300), Steps(6, 3)  # By then the job deletes a checkpoint for each new one.
 
     def peer() -> None:
         training = Training(given.size, side)
