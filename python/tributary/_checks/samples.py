@@ -12,7 +12,7 @@ import torch
 from .._base.guard import guarded
 from .._base.inner_tensors import is_dense
 from .._loop.devices import to_host
-from ..model import Named, is_float8, local, real
+from ..model import Named, is_float8, is_sharded, local, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
 OUTLINED = 32  # tensors of an outline
@@ -28,12 +28,14 @@ class Samples:
     def __init__(self, tensors: Named) -> None:
         self.tensors = {name: t for name, t in tensors.items() if _is_plain(local(t))}
         self._addresses: list[int] = []
+        self._is_sharded = any(map(is_sharded, self.tensors.values()))
         # The views are grouped by device and type, so that one call copies a whole group.
         self._views: dict[tuple, dict[str, torch.Tensor]] = {}
         self.remember()
 
     def _take(self) -> list[torch.Tensor]:
-        addresses = [local(t).data_ptr() for t in self.tensors.values()]
+        tensors = map(local, self.tensors.values()) if self._is_sharded else self.tensors.values()
+        addresses = [t.data_ptr() for t in tensors]
         if addresses != self._addresses:
             self._addresses = addresses
             self._views = {}

@@ -125,7 +125,8 @@ class Writes:
             return {}
         exact = {real(local(self._tensors.all[i])).data_ptr() for i in self._watched}
         test = guarded(lambda p, x: _bounds(p, x, p.data_ptr() in exact))
-        results = zip(indexes, self._tensors.compare_some(indexes, test))
+        with torch.no_grad():
+            results = zip(indexes, self._tensors.compare_some(indexes, test))
         found = {i: bounds for i, of_shards in results for bounds in of_shards if bounds is not None}
         # A step that goes on without this process overwrites the values that it was compared with.
         is_gone = bool(found) and bool(self._member.ask(lambda session: session._is_overwritten()))
@@ -164,7 +165,6 @@ class Writes:
             if state and (note["digest"] if note.get("step") == step else 0) not in (digest, None):
                 self._refuse_difference(self._values, f"rank {ranks[0]} and rank {other}")
 
-    @torch.no_grad()
     def begin(self, late: bool, is_counted: bool) -> None:
         """Makes all units of a step begin with the writes of its first one. A counted loop has no unit to spare."""
         self._is_late = late
@@ -190,7 +190,6 @@ class Writes:
                 self._tensors.reload(self._own_suspects(sampled))
             self._tensors.put_parameters(self._begun_with)
 
-    @torch.no_grad()
     def fix(self) -> None:
         """Decides `overrides` and the note for the push of the unit that is due."""
         due = self._due
@@ -290,7 +289,6 @@ class Writes:
             "make the same write in every process, whatever its batch is, and not only in the leader",
         )
 
-    @torch.no_grad()
     def sending(self) -> None:
         """Gives the model the job's values back. It comes before the push, which may give up their memory."""
         if not self._repeats:
@@ -298,7 +296,6 @@ class Writes:
             self._values = self._copies(self._written)
         self._tensors.reload(list(self._written))
 
-    @torch.no_grad()
     def dropped(self) -> None:
         """Undoes the writes of a rehearsed unit."""
         self.rehearses = False
