@@ -168,18 +168,10 @@ func unary(o op, a Value, k float64, f func(float64) float64) Value {
 	n := a.node()
 	v, d := a.t.push(o, n.rows, n.cols, a.i, none)
 	v.node().k = k
-	if x := a.node().data; len(x) < large {
-		apply(f, d, x)
-	} else {
-		inParts(len(x), func(lo, hi int) { apply(f, d[lo:hi], x[lo:hi]) })
-	}
-	return v
-}
-
-func apply(f func(float64) float64, d, x []float64) {
-	for i, x := range x {
+	for i, x := range a.node().data {
 		d[i] = f(x)
 	}
+	return v
 }
 
 // Scale returns k·a.
@@ -203,7 +195,15 @@ func (a Value) Plus(k float64) Value {
 }
 
 // Exp returns eᵃ, element by element.
-func (a Value) Exp() Value { return unary(exp, a, 0, math.Exp) }
+func (a Value) Exp() Value {
+	v, _ := a.t.push(exp, a.node().rows, a.node().cols, a.i, none)
+	byRows(v.node(), a.node(), nil, func(d, a, _ *node, lo, hi int) {
+		for i := lo * d.cols; i < hi*d.cols; i++ {
+			d.data[i] = math.Exp(a.data[i])
+		}
+	})
+	return v
+}
 
 // Log returns the natural logarithm of each element.
 func (a Value) Log() Value { return unary(log, a, 0, math.Log) }
