@@ -63,7 +63,7 @@ def trainer(folder, **changes):
     callbacks = [pl.callbacks.ModelCheckpoint(monitor="score", save_last=True), pl.callbacks.EarlyStopping("score", patience=3)]
     return pl.Trainer(**{"default_root_dir": folder, "max_epochs": 9, "accumulate_grad_batches": 2, "gradient_clip_val": 0.5, "callbacks": callbacks,
                          "accelerator": "cpu", "num_sanity_val_steps": 0, "enable_progress_bar": False, "enable_model_summary": False,
-                         "log_every_n_steps": 1, **changes})
+                         "log_every_n_steps": 1, "use_distributed_sampler": False, **changes})
 
 
 if __name__ == "__main__":

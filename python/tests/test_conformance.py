@@ -2,7 +2,6 @@
 
 import importlib.util
 import pathlib
-import re
 import tempfile
 import unittest
 
@@ -17,6 +16,9 @@ from conformance.runs import Event, Run, Runner
 
 HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("transformers", "accelerate", "pytorch_lightning", "rich")))
 DRAWN_SEEDS = range(200 if SOAK else 12 if LONG else 0)
+# Under DDP, the last figures would also have the other rank's batch of that step.
+WITHIN_A_STEP = {"accumulate": 3, "ask": "stop", "ask_in": "on_train_batch_start", "min_epochs": None, "patience": 0, "sync_dist": False,
+                 "metrics": None, "disks": "shared"}
 
 # If a process that does not lead had the claim, the one that may lead would not get it, and neither would save.
 CLAIMS_ONLY_TO_LEAD = """
@@ -120,9 +122,15 @@ class Seeds(unittest.TestCase):
 
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""
-        runs = self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),
-                          bar=True, datamodule=True, subclass="module", save="best", stateful=True, epochs=2, own_monitors=True, patience=2)
-        self.assertEqual(set(re.findall(r"(\w+)\.\w+ runs a second time", runs["failure-0"].log)), {"OwnModelCheckpoint"})
+        self.check("lightning:2322", Failure("stay away", "on_validation_end", 1, True), Failure("stay away", "on_validation_start", 2, True),
+                   bar=True, datamodule=True, subclass="module", save="best", stateful=True, epochs=2, own_monitors=True, patience=2)
+
+    def test_lightning_has_the_figures_of_all_ranks_on_local_disks(self):
+        """Both failures are in the end of an epoch, where a hook changes the loss and resets a metric."""
+        self.check("lightning:3", Failure("kill", "on_train_epoch_end", 4, False), Failure("stay away", "on_train_epoch_end", 8, True),
+                   disks="local", loader="unshuffled", sync_dist=True, metrics="computed", steers_in="on_train_epoch_end", save="best", top=1,
+                   last=False, monitor="score", batches=4, accumulate=1, epochs=3, max_steps=-1, limit_batches=1.0, patience=0, ask=None,
+                   logger="csv", val_epochs=1, val_interval=1.0, test=True)
 
     def test_lightning_stops_despite_ctrl_c_and_the_stop_command(self):
         runs = self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), Failure("stop", "on_validation_end", 4, True),
@@ -133,7 +141,7 @@ class Seeds(unittest.TestCase):
     def test_lightning_stops_within_its_first_step(self):
         """The only checkpoint is that of on_train_end."""
         self.check("lightning:5003", Failure("SIGTERM", "on_fit_end", 0, True), Failure("stay away", "on_save_checkpoint", 0, True),
-                   accumulate=3, val_interval=0.5, patience=1, save="steps", last=True, logger="csv", test=True)
+                   **WITHIN_A_STEP, ask_at=0, save="steps", last=True, logger="csv", test=True)
 
     def test_lightning_keeps_its_folder_through_a_restart_in_the_first_step(self):
         self.check("lightning:1024", Failure("kill", "on_before_backward", 0, True), logger="csv", save="steps")
@@ -149,18 +157,17 @@ class Seeds(unittest.TestCase):
         self.assertEqual((run.status, "Error" in run.log), (0, False), run.log)
 
     def test_lightning_stops_within_a_step_and_runs_again(self):
-        self.check("lightning:0", Failure("kill", "fitted", 4, True), ask="save", accumulate=3, val_interval=0.5, patience=2)
+        self.check("lightning:0", Failure("kill", "fitted", 4, True), **WITHIN_A_STEP, ask_at=4, batches=5, epochs=3, max_steps=-1, limit_batches=1.0)
 
     @long
     def test_rollbacks(self):
         self.check("hf:211", Failure("rollback", "on_step_end", 5, True))
         self.check("lightning:168", Failure("rollback", "on_train_batch_end", 3, True))
-        # The other process goes back to before a validation within a step.
-        self.check("lightning:1028", Failure("rollback", "on_before_backward", 3, True), accumulate=3, val_interval=0.5, patience=2)
-        # It goes back to the step of the only validation, and needs its metrics.
+        # The other process goes back to the step of the only validation, and needs its metrics.
         self.check("lightning:1064", Failure("rollback", "on_save_checkpoint", 7, True), val_epochs=2, accumulate=2, max_steps=8)
-        # A validation within a step stops the training, and the job has gone back meanwhile.
-        self.check("lightning:1031", Failure("rollback", "on_validation_batch_start", 1, True), accumulate=2, val_interval=0.5, patience=1)
+        # A hook stops the training within a step, and the job has gone back meanwhile.
+        self.check("lightning:1031", Failure("rollback", "on_validation_batch_start", 1, True), **WITHIN_A_STEP, ask_at=1, val_epochs=1,
+                   batches=5, limit_batches=1.0)
 
     @long
     def test_drawn_seeds(self):

@@ -166,11 +166,9 @@ class Lightning(unittest.TestCase):
         logger = importlib.import_module("pytorch_lightning").loggers.CSVLogger("never-written")
         del logger._version
         with self.assertLogs("tributary") as logs, mock.patch("tributary._frameworks.contract._warn", WarnOnce()):
-            with renamed("_offset"):
-                tributary.lightning.adopt(self.trainer(), "never-joined")
             self.assertFalse(csv_logs.is_csv(logger))
             first_process._extend(first_process.METHODS[1], types.ModuleType("accelerate.state"))
-        self.assertEqual(re.findall(r"lacks (\S+),", "".join(logs.output)), ["Timer._offset", "CSVLogger._version", "PartialState.main_process_first"])
+        self.assertEqual(re.findall(r"lacks (\S+),", "".join(logs.output)), ["CSVLogger._version", "PartialState.main_process_first"])
 
     def test_the_contract_is_complete(self):
         trainer = self.trainer()

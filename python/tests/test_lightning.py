@@ -156,24 +156,24 @@ class Lightning(Launch):
 
     def test_state_after_a_rollback_and_after_its_loss(self):
         def until(step):
-            with logged() as lines, self.assertRaises(MemoryError):
+            with logged(), self.assertRaises(MemoryError):
                 self.fit(module := lit.Module(plateau=True, at=crash_at(step)), "lost")
-            return module.trainer.early_stopping_callback.wait_count, ["cannot find the state" in line for line in lines]
+            return module.trainer.early_stopping_callback.wait_count
 
-        self.assertEqual([until(1), until(13)], [(0, []), (1, [])])
+        self.assertEqual([until(1), until(13)], [0, 1])
         self.cluster.ps("stop", "lost")
         self.cluster.ps("resume", "lost")
-        self.assertEqual(until(17), (2, []))
+        self.assertEqual(until(17), 2)
         self.cluster.kill("ps-1")
         self.cluster.serve("ps-1")
-        self.assertEqual(until(14), (1, []))
+        self.assertEqual(until(14), 1)
         next((self.dir / "lost").glob(".*.state")).unlink()
-        self.assertEqual(until(15), (1, []))
+        self.assertEqual(until(15), 1)
 
     def test_large_state_stays_in_the_file(self):
         class Large(lit.pl.Callback):
             def __init__(self):
-                self.counts = torch.zeros(2**16)
+                self.counts = torch.zeros(2**19)
 
             def on_validation_end(self, *_):
                 self.counts += 1
@@ -185,18 +185,19 @@ class Lightning(Launch):
                 self.counts = state["counts"]
 
         def until(step):
-            with logged() as lines, self.assertRaises(MemoryError):
+            with logged(), self.assertRaises(MemoryError):
                 self.fit(lit.Module(at=crash_at(step)), "large", callbacks=[large := Large()])
-            return large.counts[0].item(), ["cannot find the state" in line for line in lines]
+            return large.counts[0].item()
 
-        self.assertEqual([until(8), until(9)], [(2, []), (2, [])])
+        self.assertEqual([until(8), until(9)], [2, 2])
         next((self.dir / "large").glob(".*.state")).unlink()
-        self.assertEqual(until(10), (0, [True]))
+        with mock.patch("tributary._frameworks.mirror.PATIENCE", 0), self.assertRaisesRegex(tributary.Refused, "no machine has the state"):
+            until(10)
 
     def test_a_loaded_timer_does_not_add_its_own_time(self):
         timer = lit.pl.callbacks.Timer()
         trainer = lit.trainer(self.dir, callbacks=[timer])
-        kept = tributary.lightning._kept.KeptState(trainer, [timer], mock.Mock(save_plateaus=dict))
+        kept = tributary.lightning._kept.KeptState(trainer, [timer], mock.Mock(save_plateaus=dict), mock.Mock(state_dict=dict))
         with mock.patch("time.monotonic", return_value=0) as now:
             timer.on_train_start(trainer, None)
             now.return_value = 100
@@ -273,29 +274,6 @@ class Lightning(Launch):
             self.assertEqual(first.read_text(), "the first leader's rows")
             self.assertTrue((self.dir / leads.__name__ / "version_1/metrics.csv").exists())
 
-    def test_callback_that_follows_the_batches(self):
-        class Counter(lit.pl.Callback):
-            def __init__(self, hook):
-                self.n = 0
-                setattr(self, hook, lambda *_: setattr(self, "n", self.n + 1))
-
-            def state_dict(self):
-                return {"n": self.n}
-
-            def load_state_dict(self, state):
-                self.n = state["n"]
-
-        with logged() as lines:
-            hooks = "on_train_batch_end", "on_validation_end", "on_train_epoch_start", "on_train_epoch_end"
-            self.fit(lit.Module(), "named", max_epochs=2, callbacks=[type(hook, (Counter,), {})(hook) for hook in hooks])
-        self.assertEqual(re.findall(r"the callback (\w+) changes", "".join(lines)), ["on_train_batch_end"])
-        for crash in 6, None:
-            kept = Counter("on_train_batch_start")
-            with logged() as lines, contextlib.suppress(MemoryError):
-                self.fit(lit.Module(at=crash_at(crash)), "stored", max_epochs=2, callbacks=[kept], store=kept)
-            self.assertNotIn("the callback", "".join(lines))
-        self.assertEqual(kept.n, 14)
-
     @long
     def test_one_cycle_with_its_momentum(self):
         class Cycled(lit.Module):
@@ -355,23 +333,6 @@ class Lightning(Launch):
 
         self.assertEqual(named("ordered", False), ["Writer gets all predictions"])
         self.assertEqual(named("advised", True), [])
-
-    def test_ordered_data_is_shuffled_as_under_ddp_unless_the_job_is_older(self):
-        def seen(job, epochs=1, **changes):
-            module, rows = lit.Module(), []
-            module.train_dataloader = lambda: torch.utils.data.DataLoader(lit.X, 4)
-            module.on_train_batch_start = lambda batch, _: rows.extend(batch[:, 0].tolist())
-            self.fit(module, job, max_epochs=epochs, **changes)
-            return rows
-
-        stored = lit.X[:, 0].tolist()
-        rows = seen("shuffled", 2, accumulate_grad_batches=1)
-        self.assertEqual([sorted(rows[:56]), sorted(rows[56:])], [sorted(stored)] * 2)
-        self.assertEqual(len({tuple(rows[:56]), tuple(rows[56:]), tuple(stored)}), 3)
-        self.assertEqual(seen("asked", use_distributed_sampler=False), stored)
-        describe = tributary.lightning._fit.job_queries.describe
-        with mock.patch("tributary._launch.job_queries.describe", lambda *args: describe(*args)._replace(seed=None)):
-            self.assertEqual(seen("asked", 2)[-56:], stored)
 
     def test_a_new_job_ignores_the_file_of_an_earlier_requeue(self):
         self.fit(lit.Module(), None, folder="requeued", max_epochs=1).save_checkpoint(self.dir / "requeued" / "hpc_ckpt_1.ckpt")

@@ -63,7 +63,7 @@ class SameOutputs:
             logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
             logging.getLogger("tributary").addHandler(logging.FileHandler("log"))
             settings = {**disturbed.SETTINGS, "workers": 1 if "WORLD_SIZE" in env else count}
-            with self.assertRaisesRegex(tributary.Refused, "missing-best") if refused else contextlib.nullcontext():
+            with self.assertRaisesRegex(tributary.Refused, "the best checkpoint") if refused else contextlib.nullcontext():
                 getattr(disturbed, self.script_name)(faults, job, nats=self.cluster.nats, settings=settings, **options)
 
         def have_ended():
@@ -98,16 +98,8 @@ class SameOutputs:
     def test_the_last_weights_do_not_replace_the_best(self):
         self.fork(1, "after the best", folder="lost")
         shutil.rmtree(self.dir / "lost")
-        self.fork(1, folder="other", refused=True)
-
-    def test_best_checkpoint_on_a_lost_disk(self):
-        self.fork(1, "after the best", folder="lost")
-        shutil.rmtree(self.dir / "lost")
-        self.assertRegex(self.fork(1, folder="other", allow="missing-best"),
-                         r"best checkpoint, of step 9, was saved on \S+ as \S+/lost/out/.* the last weights")
-        outputs = self.outputs("other")
-        last, = (weights for name, (weights, *_) in self.calm["files"].items() if "18" in name and "epoch" not in name)
-        self.assertEqual((outputs["step"], outputs["weights"]), (18, last))
+        with mock.patch("tributary._frameworks.mirror.PATIENCE", 0):
+            self.fork(1, folder="other", refused=True)
 
     @long
     def test_rollback_across_an_evaluation(self):
@@ -168,6 +160,15 @@ class SameOutputs:
 @unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
 class Trainer(SameOutputs, Launch):
     script_name, module = "trainer", "tributary.hf"
+
+    def test_best_checkpoint_on_a_lost_disk(self):
+        self.fork(1, "after the best", folder="lost")
+        shutil.rmtree(self.dir / "lost")
+        self.assertRegex(self.fork(1, folder="other", allow="missing-best"),
+                         r"best checkpoint, of step 9, was saved on \S+ as \S+/lost/out/.* the last weights")
+        outputs = self.outputs("other")
+        last, = (weights for name, (weights, *_) in self.calm["files"].items() if "18" in name and "epoch" not in name)
+        self.assertEqual((outputs["step"], outputs["weights"]), (18, last))
 
     def test_totals_cover_all_ranks(self):
         tokens = 18 * 2 * 4 * 4

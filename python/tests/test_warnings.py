@@ -9,7 +9,7 @@ import unittest
 HERE = pathlib.Path(__file__).resolve().parent
 PACKAGE = HERE.parent / "tributary"
 # What the adapters of trainers do otherwise than DDP is listed in conformance/accepted.py.
-ELSEWHERE = ("hf", "lightning")
+ELSEWHERE = ("hf",)
 WARNS = re.compile(r"(.*\.)?(log\.warning|_?warn(\.about|\.in_launch)?|_once(\.about)?)")
 
 

@@ -78,8 +78,21 @@ def unclipped(d, run):
     return not run.failure and not run.options["clip"] and d.field[-1:] == ("grad_norm",) and d.got is None
 
 
-def unsynced(d, run):
-    return d.field[-1:] in (("loss",), ("loss_step",), ("loss_epoch",)) and (d.role != "file" or not run.failure)
+def unpushed_figures(d, run):
+    is_before_update = d.place in BATCH_HOOKS - {"on_train_batch_end"} or run.options["accumulate"] > 1 and d.place in (*BATCH_HOOKS, "on_save_checkpoint")
+    return is_before_update and d.field in (("metrics", "loss"), ("metrics", "loss_step"))
+
+
+def leaders_metrics(d, run):
+    is_of_one_rank = d.field[-1:] == ("total_step",) or not run.options["sync_dist"]
+    return d.role == "other" and d.place in FINAL_HOOKS["lightning"] and d.field[:1] == ("metrics",) and is_of_one_rank
+
+
+def on_its_own_disk(d, run):
+    if run.options["disks"] != "local" or d.place == "prepare_data":
+        return run.options["disks"] == "local"
+    is_best = any(event.reads.get("best") == d.path for event in run.trace_of(True)[-1:])
+    return bool(run.failure) and d.role == "file" and d.kind == "lacks" and d.place == "N.ckpt" and not is_best
 
 
 def hooks_of_ranks(d, run):
@@ -95,10 +108,6 @@ def _reads_validation(d, run):
     begins_again = d.place == "on_train_epoch_start" and bool(run.failure) and run.failure.how == "rollback"
     is_in_step = d.place in BATCH_HOOKS or _is_save_of_batch(d, run) or begins_again
     return d.role == "survivor" and is_in_step and d.field[:1] in (("metrics",), ("best",), ("stop",))
-
-
-def inner_validation(d, run):
-    return _reads_validation(d, run) and "serves several ranks and validates within a step" in run.log
 
 
 def old_weights(d, run):
@@ -153,7 +162,7 @@ def repeated_step(d, run):
 def second_call(d, run):
     # The script's other callbacks have the same state in all processes.
     is_checkpoint = d.place.startswith(("OwnModelCheckpoint.", "OwnNamed."))
-    return (d.role, d.kind) == ("survivor", "repeats") and f": {d.place} runs a second time" in run.log and is_checkpoint
+    return (d.role, d.kind) == ("survivor", "repeats") and is_checkpoint
 
 
 def leaders_request(d, run):
@@ -166,10 +175,7 @@ def later_launch(d, run):
 
 
 def rolled_back(d, run):
-    is_in_hook = d.place == "on_train_batch_end" or _is_save_of_batch(d, run)
-    is_later = d.field[:1] in (("best",), ("metrics",), ("counted",), ("epoch",)) or (d.place, d.field) == ("on_save_checkpoint", ("training",))
-    is_lost_batch = is_in_hook and is_later
-    return bool(run.failure) and run.failure.how == "rollback" and d.role == "survivor" and (d.kind == "repeats" or is_lost_batch)
+    return bool(run.failure) and run.failure.how == "rollback" and (d.role, d.kind) == ("survivor", "repeats")
 
 
 def lost_optimizer_state(d, run):
@@ -186,23 +192,23 @@ ROWS = [
     Row("", late_resets, "Gradients are cleared, and the trainer's flags are reset, later than under DDP."),
     Row("", late_stop,
         "The other processes learn of an early stop only when they send their next gradient. They run the hooks of that "
-        "step, and the job drops the gradient. With Lightning, they may miss the hooks that end the last epoch."),
-    Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank."),
-    Row("", old_weights,
-        "Until such a process has computed its last rank, `on_optimizer_step` and `on_train_batch_end` see the weights, "
-        "the learning rate and the `global_step` from before the update."),
+        "step, and the job drops the gradient. With Lightning, they then end the epoch."),
+    Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank, "
+        "each time from the same state of the callbacks."),
+    Row("hf", old_weights,
+        "Until a process with several ranks has computed the last one, `on_optimizer_step` sees the weights and the "
+        "learning rate from before the update."),
     Row("", restarted,
         "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
         "A new leader repeats the last step's logging and save, so `on_log` or `on_save_checkpoint` may run twice. With "
         "Lightning it also repeats that step's batches. Their hooks, and after a rollback those that begin the "
         "step's epoch, see the step's result and make no update."),
-    Row("", second_call,
+    Row("lightning", second_call,
         "A new leader runs a hook of an epoch's end a second time if it belongs to a subclass of `ModelCheckpoint`, or if "
-        "the callback's saved state differs from the last leader's. A warning names the hook."),
+        "the callback's saved state differs from the last leader's. What that call does to the module is undone."),
     Row("", rolled_back,
-        "After a rollback, every process runs the hooks of the repeated steps again. In the batch that the rollback "
-        "interrupts, `on_train_batch_end` still sees the later metrics, and neither logs nor saves."),
+        "After a rollback, every process runs the hooks of the repeated steps again."),
     Row("", killed_after_the_end,
         "If a process other than the leader is killed after the last step, it is not restarted, and the exit status is 1."),
     Row("hf", leader_evaluates,
@@ -226,10 +232,14 @@ ROWS = [
         "lack the optimizer's state. A warning says so."),
     Row("lightning", whole_validation,
         "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
-    Row("lightning", unsynced, "`sync_dist` has no effect: the values that `training_step` logs cover only rank 0."),
-    Row("lightning", inner_validation,
-        "If a validation falls between the accumulated batches of a step, a process with several ranks runs all batches "
-        "of its other ranks on one side of it. A warning says so."),
+    Row("lightning", unpushed_figures,
+        "A number with `sync_dist=True` covers all ranks from the step's update on. Earlier hooks of that step see their own "
+        "rank's number, and so does the progress bar. If a hook stops the training between two accumulated batches, the last "
+        "figures lack the other ranks' batches of that step."),
+    Row("lightning", leaders_metrics, "After `fit`, all processes have the leader's metrics, also those that cover only rank 0."),
+    Row("lightning", on_its_own_disk,
+        "With local disks, each machine prepares the data, and a checkpoint other than the best stays where it was written. "
+        "A process that neither trains nor leads, and starts when the others have left, lacks the best one too."),
     Row("lightning", later_launch,
         "A process that finds the job finished keeps the existing CSV log, and logs anything after `fit` in a new version."),
 ]

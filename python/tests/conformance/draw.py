@@ -59,10 +59,17 @@ OPTIONS = {
         "logger": ["csv", "csv", "own", None],
         "datamodule": [False, True],
         "ask": [None, "stop", "save"],
-        "ask_in": ["on_train_batch_end", "on_train_epoch_end", "on_validation_end"],
+        "ask_in": ["on_train_batch_end", "on_train_epoch_end", "on_validation_end"],  # Tests also fix on_train_batch_start.
         "test": [False, True],
         "subclass": [None, "module", "checkpoint", "trainer"],
         "own_monitors": [False, True],
+        "loader": ["unshuffled", "shuffled", "sampler"],
+        "seed": [None, 7],
+        "disks": ["shared", "shared", "local"],
+        "sync_dist": [True, True, False],
+        "metrics": [None, "logged", "computed"],
+        "monitor": ["score", "score", "loss"],
+        "steers_in": [None, "on_train_batch_end", "on_train_epoch_end", "on_validation_end"],
     },
 }
 FAILURES = [
@@ -103,6 +110,12 @@ def configuration(name, **fixed):
         c.update(best=False, patience=0, eval_on_start=False, save=c["save"].replace("best", "no"))
     if framework == "hf" and c["best"] and c["save"] != "best":
         c["save"] = c["eval"]
+    if framework == "lightning":
+        batches = c["batches"] if c["limit_batches"] == 1.0 else c["limit_batches"]
+        every = c["val_interval"] if isinstance(c["val_interval"], int) else max(1, int(batches * c["val_interval"]))
+        if every % c["accumulate"] and every != batches:  # A job refuses a validation within a step.
+            c["val_interval"] = c["accumulate"] if c["accumulate"] <= batches else 1.0
+        c["monitor"] = c["monitor"] if c["sync_dist"] else "score"  # DDP's processes would disagree.
     return c
 
 

@@ -141,7 +141,7 @@ def _collect(folder, options, failure, status):
     traces = {name: [json.loads(line) for line in trace] for name, trace in lines.items() if trace}
     disk = folder / (folder / "last disk").read_text() if (folder / "last disk").exists() else folder  # of the last leader
     paths = (path.relative_to(disk) for path in sorted(disk.glob("out/**/*")) if path.is_file())
-    files = {str(path): _content(disk / path) for path in paths if not path.name.startswith(".tributary")}
+    files = {str(path): _content(disk / path) for path in paths if "/.tributary" not in str(path)}
     hit = (folder / "hit").read_text() if (folder / "hit").exists() else ""
     run = Run(options, failure, status, (folder / "log").read_text(errors="replace"), traces, hit, files)
     text = json.dumps(run, skipkeys=True, default=lambda x: x.tolist() if torch.is_tensor(x) else str(x))

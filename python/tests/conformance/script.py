@@ -20,6 +20,8 @@ RUN = pathlib.Path.cwd()
 HAS_OWN_DISK = IS_JOB and c.get("disks") == "local"  # It stands for a machine, and is lost with its process.
 if HAS_OWN_DISK:
     DISK = RUN / f"disk-{os.environ['TRIBUTARY_LOCAL_RANK']}"
+    if "TRIBUTARY_RUN_LAST_SAVE" in os.environ and not DISK.exists():  # Another machine runs the script once more.
+        DISK = next(RUN.glob("disk-*"))
     DISK.mkdir(exist_ok=True)
     os.chdir(DISK)
 
@@ -172,7 +174,11 @@ def hf():
 
 def lightning():
     import pytorch_lightning as pl
-    from torch.utils.data import DataLoader, DistributedSampler
+    import torchmetrics
+    from torch.utils.data import DataLoader
+
+    if c["seed"]:
+        pl.seed_everything(c["seed"], verbose=False)
 
     def see(name):
         saver = trainer.checkpoint_callback
@@ -189,8 +195,8 @@ def lightning():
                 record("prepare_data", 0, True)
 
         def train_dataloader(self):
-            sampler = range(len(rows)) if IS_JOB else DistributedSampler(rows, 2, int(os.environ["RANK"]), shuffle=False)
-            return DataLoader(rows, 4, sampler=sampler)
+            order = {"unshuffled": {}, "shuffled": {"shuffle": True}, "sampler": {"sampler": range(c["examples"])[::-1]}}[c["loader"]]
+            return DataLoader(X[:c["examples"]], 4, **order)
 
         def val_dataloader(self):
             return DataLoader(held_out[:1].repeat(8, 1), 4)
@@ -199,10 +205,21 @@ def lightning():
         def __init__(self):
             super().__init__()
             self.net = net
+            self.total = torchmetrics.SumMetric()
+            self.fit = torchmetrics.MetricCollection([torchmetrics.PearsonCorrCoef(), torchmetrics.SpearmanCorrCoef()])
+            self.scale = 1.0
+            self.ever = torchmetrics.MeanMetric()
 
         def training_step(self, x, _):
-            loss = loss_of(x)
-            self.log("loss", loss, on_step=True, on_epoch=True, sync_dist=True)
+            loss = self.scale * steering.scale * loss_of(x)
+            self.log("loss", loss, on_step=True, on_epoch=True, sync_dist=c["sync_dist"])
+            self.log("most", x.max(), on_step=False, on_epoch=True, sync_dist=c["sync_dist"], reduce_fx="max")
+            if c["metrics"] == "logged":
+                self.total(x.sum())
+                self.log("total", self.total, on_step=True, on_epoch=True)
+            elif c["metrics"]:
+                self.fit.update(x[:, 0], x[:, 1])
+                self.ever.update(loss.detach())
             return loss
 
         def validation_step(self, x, _):
@@ -239,6 +256,30 @@ def lightning():
             see("module.on_train_epoch_end")
             self.log("size", net.weight.detach().norm(), sync_dist=True)
 
+    class Computing(pl.Callback):
+        def on_train_epoch_end(self, trainer, module):
+            module.log_dict({**module.fit.compute(), "ever": module.ever.compute()})
+            module.fit.reset()
+
+    class Steering(pl.Callback):
+        """Changes the loss by the job's figures."""
+
+        scale = 1.0
+
+        def steer(self, *_):
+            if not trainer.sanity_checking and not (c["steers_in"] == "on_train_batch_end" and trainer.fit_loop._should_accumulate()):
+                (self if c["stateful"] else model).scale *= 0.9 + 0.1 / (1 + float(trainer.callback_metrics["loss"])) if c["sync_dist"] else 0.9
+
+        def state_dict(self):
+            return {"scale": self.scale}
+
+        def load_state_dict(self, state):
+            self.scale = state["scale"]
+
+    if c["steers_in"]:
+        setattr(Steering, c["steers_in"], Steering.steer)
+    steering = Steering()
+
     class Named(pl.callbacks.ModelCheckpoint):
         def format_checkpoint_name(self, *args, **kwargs):
             return super().format_checkpoint_name(*args, **kwargs).replace("epoch=", "e")
@@ -258,6 +299,7 @@ def lightning():
 
     class Counting(pl.Callback):
         epochs = 0
+        has_trained = False
 
         def state_dict(self):
             return {"epochs": self.epochs} if c["stateful"] else {}
@@ -268,6 +310,7 @@ def lightning():
     def hook(name):
         def call(self, *_, **__):
             self.epochs += name == "on_train_epoch_end"
+            self.has_trained |= name == "on_train_start"
             if name == c["ask_in"] and trainer.global_step >= c["ask_at"]:
                 trainer.should_stop |= c["ask"] == "stop"
                 if c["ask"] == "save":
@@ -290,8 +333,9 @@ def lightning():
 
     names = [name for name in dir(pl.Callback) if name.startswith("on_") and name != "on_exception"] + ["setup", "teardown"]
     recorder = type("Recorder", (Counting,), {name: hook(name) for name in names})()
-    callbacks = [recorder] + [monitor(pl.callbacks.EarlyStopping)("score", patience=c["patience"], strict=False)] * bool(c["patience"])
-    saving = {"best": {"monitor": "score", "save_top_k": c["top"]},
+    callbacks = [recorder, steering] + [Computing()] * (c["metrics"] == "computed")
+    callbacks += [monitor(pl.callbacks.EarlyStopping)(c["monitor"], patience=c["patience"], strict=False)] * bool(c["patience"])
+    saving = {"best": {"monitor": c["monitor"], "save_top_k": c["top"]},
               "steps": {"every_n_train_steps": 2, "save_top_k": 1 if c["top"] == 1 else -1}}.get(c["save"])
     if saving:
         callbacks.append(monitor(Named if c["subclass"] == "checkpoint" else pl.callbacks.ModelCheckpoint)(save_last=c["last"], **saving))
@@ -305,6 +349,9 @@ def lightning():
     if IS_JOB:
         import tributary.lightning
 
+        if HAS_OWN_DISK:  # A process would find the folder of another one, which it cannot on another machine.
+            tributary.lightning._fit.job_folder = lambda trainer, *_: tributary.lightning._fit.own_folder(trainer)
+            tributary.lightning._state._seen_from_here = lambda saved, _: saved
         tributary.lightning.adopt(trainer, **JOB_OPTIONS)
     model = Collecting() if c["subclass"] == "module" else Model()
     data = Data()
@@ -314,6 +361,8 @@ def lightning():
     else:
         trainer.fit(model, data.train_dataloader(), data.val_dataloader())
     see("fitted")
+    if HAS_OWN_DISK and not trainer.is_global_zero and not recorder.has_trained:
+        return  # It has come too late, and the processes with the last state and the best checkpoint may have left.
     if c["test"]:
         best = "best" if getattr(trainer.checkpoint_callback, "best_model_path", "") else None
         trainer.test(model, data.val_dataloader(), ckpt_path=best, verbose=False)

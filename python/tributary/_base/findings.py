@@ -72,12 +72,16 @@ FINDINGS = {
     ),
     "group-size": ("A process group continues a rank from a group of another size.", "The rank's batch changes."),
     "ignored-rates": ("The loop sets learning rates, and the job has a schedule of its own.", "The job's rates count."),
+    "incomplete-checkpoint": (
+        "A trainer cannot read the optimizer's state for a checkpoint.",
+        "The checkpoint lacks that state, and may displace a complete one.",
+    ),
     "large-integers": ("A buffer or a client's array has integers that float32 cannot hold.", "They are rounded."),
     "last-write": (
         "A finished job's weights are exported or loaded without the loop's write after the last step.",
         "The weights are those before that write.",
     ),
-    "missing-best": ("A trainer's best checkpoint is absent from the leader's machine.", "It gets the last weights."),
+    "missing-best": ("A `Trainer`'s best checkpoint is absent from the leader's machine.", "It gets the last weights."),
     "missing-state": (
         "A new job gets an optimizer whose `state_dict()` was saved without its state.",
         "The optimizer's state begins anew.",
@@ -131,7 +135,7 @@ FINDINGS = {
         "The job takes it from the group's first process, so the loop must average its gradient.",
     ),
     "unstored-value": (
-        "A value in `store=` cannot travel between processes, or changes within the optimizer's step.",
+        "A value in `store=` or in a callback cannot travel between processes, or changes in the optimizer's step.",
         "A restart resets it, or loses its last change.",
     ),
     "world-size": (

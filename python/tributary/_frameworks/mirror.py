@@ -58,9 +58,9 @@ class Mirror:
         """
         self._ask("keep", name=name, step=step, path=os.path.realpath(path), everywhere=everywhere)
 
-    def fetch(self, name: str, step: int) -> Optional[str]:
+    def fetch(self, name: str, step: int, waits: bool = False) -> Optional[str]:
         """Returns the path at which this disk has an entry for reading, or None if no process has it."""
-        return self._ask("fetch", name=name, step=step).get("path") or None
+        return self._ask("fetch", name=name, step=step, patience=PATIENCE * waits).get("path") or None
 
     def restore(self, name: str, step: int, path: str, waits: bool = True, or_later: bool = False) -> bool:
         """Replaces `path` by an entry, unless it is that entry already. Reports False if no process has the entry.

@@ -31,14 +31,15 @@ def adopt(
     accumulation and the number of training steps come from the Trainer's arguments. Each rank takes its share of the
     batches of the training `DataLoader`, as a process of DDP would. Every process validates; the one that computes rank
     0 logs, saves checkpoints and decides when to stop early. A restarted process resumes automatically. Use
-    `fit(ckpt_path=…)` only to start a new job from a Lightning checkpoint.
+    `fit(ckpt_path=…)` only to start a new job from a Lightning checkpoint; under SLURM, the file of a requeue is loaded
+    only with `ckpt_path="hpc"`. In the hooks before `on_train_start`, the launcher's first process is rank zero.
 
     Args:
         trainer: A Lightning `Trainer` that was created with `devices=1`.
         job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
-        seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
-            `seed_everything`.
+        seed: Determines the order of the data and the random numbers of dropout. The default is the seed that the job's
+            creator has given to `seed_everything`, or else its `torch.initial_seed()`.
         divide_evaluation: Whether the processes [divide the batches](../evaluation.md) of validation and test.
             Otherwise each computes all of them.
         **options: Further arguments of `wrap`.

@@ -3,7 +3,6 @@
 import sys
 from typing import Any
 
-from .._base.guard import guarded
 from .._frameworks.contract import Contract
 
 # The loops are private classes, so all of their members that the adapter uses are listed.
@@ -14,7 +13,7 @@ CONTRACT = Contract(
     names={
         "Trainer": ("_accelerator_connector", "_checkpoint_connector", "_data_connector", "_logger_connector"),
         "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
-        "_accelerator_connector": ("_layer_sync", "cluster_environment", "use_distributed_sampler"),
+        "_accelerator_connector": ("_layer_sync", "cluster_environment", "is_distributed", "use_distributed_sampler"),
         "_checkpoint_connector": (
             "_hpc_resume_path",
             "_parse_ckpt_path",
@@ -22,10 +21,23 @@ CONTRACT = Contract(
             "restore_training_state",
         ),
         "_data_connector": ("prepare_data",),
-        "_logger_connector": ("_callback_metrics", "_logged_metrics", "log_metrics", "reset_results"),
+        "_logger_connector": (
+            "_callback_metrics",
+            "_first_loop_iter",
+            "_logged_metrics",
+            "_progress_bar_metrics",
+            "callback_metrics",
+            "log_metrics",
+            "logged_metrics",
+            "on_batch_end",
+            "reset_results",
+            "should_update_logs",
+            "update_train_step_metrics",
+        ),
         "fit_loop": (
             "_can_stop_early",
             "_data_fetcher",
+            "_should_accumulate",
             "epoch_progress",
             "on_advance_end",
             "on_advance_start",
@@ -39,6 +51,7 @@ CONTRACT = Contract(
         "epoch_loop": (
             "_batches_that_stepped",
             "_results",
+            "_should_accumulate",
             "_should_check_val_fx",
             "advance",
             "automatic_optimization",
@@ -49,23 +62,25 @@ CONTRACT = Contract(
             "val_loop",
         ),
         "val_loop": ("on_run_end", "on_run_start", "run"),
-        "ModelCheckpoint": ("_fs", "_last_checkpoint_saved", "_last_global_step_saved", "file_exists"),
-        "ExperimentWriter": ("_check_log_dir_exists", "metrics_file_path", "metrics_keys"),
-        "loggers.utilities": ("_log_hyperparams",),
-    },
-)
-# The adapter copies these attributes only if it finds them.
-KEPT_STATE = Contract(
-    "the same checkpoints and logs after a failure",
-    oldest=CONTRACT.oldest,
-    newest=CONTRACT.newest,
-    names={
-        "ModelCheckpoint": ("best_k_models", "current_score"),
+        "ModelCheckpoint": (
+            "_fs",
+            "_last_checkpoint_saved",
+            "_last_global_step_saved",
+            "best_k_models",
+            "current_score",
+            "file_exists",
+        ),
+        "LightningModule": ("_current_fx_name",),
         "Timer": ("_offset", "time_elapsed"),
-        "_ResultMetric": ("_computed", "_forward_cache", "cumulated_batch_size", "has_reset", "is_tensor", "value"),
+        "ExperimentWriter": ("_check_log_dir_exists", "metrics_file_path", "metrics_keys"),
+        "_ResultCollection": ("batch", "metrics", "update_metrics"),
+        "_ResultMetric": ("_forward_cache", "cumulated_batch_size", "has_reset", "is_tensor", "meta", "value"),
+        "Metric": ("_cache", "_computed", "_defaults", "_is_synced", "_reductions", "_update_count", "metric_state"),
+        "loggers.utilities": ("_log_hyperparams",),
+        "trainer.call": ("_call_callback_hooks", "_call_lightning_module_hook"),
     },
 )
-DEFERRED_SAVES = KEPT_STATE._replace(oldest="2.6", names={"ModelCheckpoint": ("_defer_save_until_validation",)})
+DEFERRED_SAVES = CONTRACT._replace(oldest="2.6", names={"ModelCheckpoint": ("_defer_save_until_validation",)})
 EVALUATION = Contract(
     "divide_evaluation",
     oldest=CONTRACT.oldest,
@@ -82,9 +97,9 @@ EVALUATION = Contract(
             "num_dataloaders",
             "reset",
         ),
-        "LightningModule": ("_current_fx_name", "_on_before_batch_transfer"),
+        "LightningModule": ("_on_before_batch_transfer",),
         "CombinedLoader": ("_flattened",),
-        "Metric": ("_computed", "_defaults", "_forward_cache", "_reductions", "_update_count", "metric_state"),
+        "Metric": ("_forward_cache",),
         "MetricCollection": ("_enable_compute_groups", "_groups_checked"),
     },
 )
@@ -102,24 +117,19 @@ def check_lightning(trainer: Any) -> None:
     parts = {name: getattr(trainer, name, None) for name in ("strategy", *CONTRACT.names["Trainer"])}
     parts.update(Trainer=trainer, fit_loop=trainer.fit_loop, epoch_loop=getattr(trainer.fit_loop, "epoch_loop", None))
     parts["val_loop"] = getattr(parts["epoch_loop"], "val_loop", None)
-    classes = {label: None if part is None else type(part) for label, part in parts.items()}
-    classes["ModelCheckpoint"] = sys.modules[package].callbacks.ModelCheckpoint
-    classes["ExperimentWriter"] = getattr(sys.modules.get(f"{package}.loggers.csv_logs"), "ExperimentWriter", None)
-    CONTRACT.check(
-        package.partition(".")[0], {**classes, "loggers.utilities": sys.modules.get(f"{package}.loggers.utilities")}
-    )
-
-
-@guarded
-def check_kept_state(trainer: Any) -> None:
-    """Warns if the trainer's Lightning lacks a name of the state that the job keeps."""
-    package = package_of(trainer)
-    results = sys.modules.get(f"{package}.trainer.connectors.logger_connector.result")
-    classes = {name: getattr(sys.modules[package].callbacks, name, None) for name in ("ModelCheckpoint", "Timer")}
-    classes["_ResultMetric"] = getattr(results, "_ResultMetric", None)
-    KEPT_STATE.warn(package.partition(".")[0], classes)
+    owners: dict[str, object] = {label: None if part is None else type(part) for label, part in parts.items()}
+    for module, names in (
+        (package, ("LightningModule",)),
+        (f"{package}.callbacks", ("ModelCheckpoint", "Timer")),
+        (f"{package}.loggers.csv_logs", ("ExperimentWriter",)),
+        (f"{package}.trainer.connectors.logger_connector.result", ("_ResultCollection", "_ResultMetric")),
+        ("torchmetrics", ("Metric",)),
+    ):
+        owners.update({name: getattr(sys.modules.get(module), name, None) for name in names})
+    owners.update({name: sys.modules.get(f"{package}.{name}") for name in ("loggers.utilities", "trainer.call")})
+    CONTRACT.check(package.partition(".")[0], owners)
     if not sys.modules[package].__version__.startswith("2.5."):
-        DEFERRED_SAVES.warn(package.partition(".")[0], classes)
+        DEFERRED_SAVES.check(package.partition(".")[0], owners)
 
 
 def check_evaluation(trainer: Any) -> None:

@@ -1,28 +1,15 @@
 """Handles what Lightning does without being asked, under DDP or SLURM."""
 
-import copy
 import sys
 from typing import Any, Callable
-
-import torch
 
 from .._base.guard import guarded
 from .._base.once import WarnOnce
 from .._base.script_files import is_library
+from ..errors import Refused
 from ._contract import package_of
 
 PREDICTION_HOOKS = ("on_predict_batch_end", "on_predict_epoch_end", "on_predict_end")
-
-
-def batch_sampler_of(trainer: Any, loader: torch.utils.data.DataLoader) -> Any:
-    """Returns the batch sampler of the training data. As under DDP, data in its stored order is shuffled."""
-    own: Any = loader.batch_sampler
-    is_ordered = type(getattr(own, "sampler", None)) is torch.utils.data.SequentialSampler
-    if not is_ordered or not trainer._accelerator_connector.use_distributed_sampler or trainer.overfit_batches:
-        return own
-    shuffled = copy.copy(own)
-    shuffled.sampler = torch.utils.data.RandomSampler(own.sampler.data_source)
-    return shuffled
 
 
 def without_requeue_file(connector: Any, own: Callable, stage: Any, path: Any, *args: Any, **options: Any) -> Any:
@@ -55,11 +42,25 @@ def warn_of_predictions(trainer: Any, job: str, warn: WarnOnce) -> None:
             )
 
 
-def warn_of_inner_validation(job: str, warn: WarnOnce) -> None:
-    """Is called when a process with several ranks validates between two batches of one step."""
-    warn(
-        "job %r: this process serves several ranks and validates within a step, so the batches of some ranks are on "
-        "the other side of the validation than under DDP: if the validation changes the loss, validate after a "
-        "multiple of accumulate_grad_batches",
-        job,
+def refuse_inner_validation(trainer: Any, job: str, steps: int) -> None:
+    """Refuses a validation between the accumulated batches of one of the training's `steps`.
+
+    A process with several ranks would compute some of them before it and some after it. The training's figures would
+    also lack the batches that the other ranks have not pushed yet.
+    """
+    accumulate, batches, every = trainer.accumulate_grad_batches, trainer.num_training_batches, trainer.val_check_batch
+    if not trainer.enable_validation or not isinstance(every, int):
+        return
+    epochs, rest = divmod(steps, -(-batches // accumulate))
+    spans_epochs = trainer.check_val_every_n_epoch is None
+    end = min(epochs * batches + rest * accumulate, batches * (every if spans_epochs else 1))
+    if not any(count % batches % accumulate for count in range(every, end + 1, every)):
+        return
+    whole = batches - batches % accumulate
+    way = f"val_check_interval={max(accumulate, every - every % accumulate)}" if whole else "val_check_interval=1.0"
+    if spans_epochs and whole != batches:
+        way += f" and limit_train_batches={whole}" if whole else " and check_val_every_n_epoch=1"
+    raise Refused(
+        f"job {job!r}: a validation after every {every} batches would fall within a step of {accumulate}, where the "
+        f"ranks cannot meet: pass {way}"
     )

@@ -3,27 +3,21 @@
 import contextlib
 import csv
 import functools
-import logging
 import os
 from typing import Any, Callable, Iterator, Optional
 
 import torch
 
-from .._base.findings import Refusals
 from .._base.state_marks import is_missing
 from .._evaluation.effects import replacing
-from .._frameworks.best_place import BestPlace
-from .._frameworks.csv_logs import is_csv, open_without_deleting
+from .._frameworks.csv_logs import begin_new_versions, is_csv, open_without_deleting
+from .._frameworks.mirror import Mirror
 from .._frameworks.records import Records
-
-log = logging.getLogger("tributary")
-
-LAST_WEIGHTS = "last-weights.ckpt"
+from ._best import BestCheckpoints, model_checkpoints
 
 
-def model_checkpoints(trainer: Any) -> list[Any]:
-    """Returns the trainer's instances of ModelCheckpoint."""
-    return [c for c in trainer.checkpoint_callbacks if hasattr(c, "best_k_models")]
+class Incomplete(Exception):
+    """Keeps a checkpoint without the optimizer's state from being written. Its text is the reason."""
 
 
 class Outputs:
@@ -31,17 +25,21 @@ class Outputs:
 
     Attributes:
         muted: Whether the hooks belong to another rank than 0 or are a repetition, so that the loggers drop their rows.
+        unsaved: Why a checkpoint was not written, or "". Until the job has gone back, no earlier one is then removed.
     """
 
-    def __init__(self, trainer: Any, records: Records) -> None:
+    def __init__(self, trainer: Any, records: Records, mirror: Mirror) -> None:
         self._trainer = trainer
         self._records = records
+        self._mirror = mirror
         self._files: list[list] = []
         self._csv_loggers = [x for x in trainer.loggers if is_csv(x) and "://" not in str(x.save_dir)]
         self._rows = {id(logger): 0 for logger in self._csv_loggers}
-        self._inherited: dict[str, BestPlace] = {}  # by the path of a best checkpoint
-        self._saved_at: dict[str, int] = {}  # the steps of the checkpoints that this process has written
+        self._kept_rows = dict(self._rows)  # those that other machines have
+        self.best = BestCheckpoints(trainer, mirror, self._steps_of, self._note)
         self.muted = False
+        self.unsaved = ""
+        self.is_watching = False
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -54,17 +52,30 @@ class Outputs:
                 stack.enter_context(replacing(c, file_exists=functools.partial(self._exists, c.file_exists)))
             save = functools.partial(self._save_checkpoint, trainer.save_checkpoint)
             stack.enter_context(replacing(trainer, save_checkpoint=save))
+            remove = functools.partial(self._remove, trainer.strategy.remove_checkpoint)
+            stack.enter_context(replacing(trainer.strategy, remove_checkpoint=remove))
+            stack.enter_context(replacing(self, is_watching=True))
             yield
 
     def save(self) -> dict:
         """Returns the lengths of the logs and the places of the best checkpoints, as JSON."""
-        places = {**self._inherited}
-        best = [c.best_model_path for c in model_checkpoints(self._trainer)]
-        places.update({path: BestPlace.here(self._saved_at[path], path) for path in best if path in self._saved_at})
-        return {
-            "logs": [[logger.version, self._rows[id(logger)]] for logger in self._csv_loggers],
-            "best": {path: places[path] for path in best if path in places},
-        }
+        return {"logs": [[x.version, self._rows[id(x)]] for x in self._csv_loggers], "best": self.best.save()}
+
+    def keep(self, everywhere: bool = False) -> None:
+        """Has other machines copy what `save` is going to name."""
+        self.best.keep(everywhere)
+        for i, logger in enumerate(self._csv_loggers):
+            if self._rows[id(logger)] != (0 if everywhere else self._kept_rows[id(logger)]):
+                self._kept_rows[id(logger)] = self._rows[id(logger)]
+                self._mirror.keep(f"log {i}", 0, _file_of(logger), everywhere)
+
+    def receive(self, saved: dict, hidden: str) -> None:
+        """Fetches the files with which a leader on another disk has ended. Paths of logs begin with `hidden`."""
+        self._files = self._records.read()
+        self.best.load(saved["best"])
+        self.best.restore(waits=False)
+        for i in range(len(self._csv_loggers)):  # If the script runs here once more, it continues them.
+            self._mirror.restore(f"log {i}", 0, f"{hidden}.log-{i}", waits=False)
 
     def take_over(self, step: int, saved: Optional[dict], cuts_logs: bool) -> list[Any]:
         """Continues from a result of `save`, and returns the loggers whose file it has not continued."""
@@ -72,21 +83,19 @@ class Outputs:
         self._records.take_over(step, self._files)
         if saved is None:
             return list(self._trainer.loggers)
-        self._inherited = {path: BestPlace(*place) for path, place in saved["best"].items()}
-        # A leader with another working directory has made the paths absolute.
-        self._inherited.update({place.path: place for place in self._inherited.values()})
-        self._saved_at.clear()
-        continued = [x for x, log in zip(self._csv_loggers, saved["logs"]) if cuts_logs and self._continue_log(x, *log)]
+        logs = enumerate(zip(self._csv_loggers, saved["logs"]))
+        continued = [x for i, (x, log) in logs if cuts_logs and self._continue_log(x, f"log {i}", *log)]
+        self.best.restore(waits=False)  # The repeated step may save a better one.
         return [logger for logger in self._trainer.loggers if logger not in continued]
 
     def note_logs(self) -> None:
         """Records the folders to which this leader's loggers write."""
         for logger in self._csv_loggers:
             self._note(logger.log_dir)
-            self._rows[id(logger)] = 0 if logger._experiment is None else len(_read_log(logger)[1:])
+            self._rows[id(logger)] = 0 if logger._experiment is None else len(_read_log(_file_of(logger))[1:])
 
-    def _note(self, path: str) -> None:
-        self._files.append([os.path.abspath(path), self._trainer.global_step])
+    def _note(self, path: str, step: Optional[int] = None) -> None:
+        self._files.append([os.path.abspath(path), self._trainer.global_step if step is None else step])
         self._records.save(self._trainer.global_step, self._files)
 
     def _steps_of(self, path: str) -> list[int]:
@@ -105,16 +114,26 @@ class Outputs:
         else:
             own(*args, **kwargs)
 
-    def _continue_log(self, logger: Any, version: object, count: int) -> bool:
+    def _continue_log(self, logger: Any, name: str, version: object, count: int) -> bool:
         with replacing(logger, _version=version):
-            if not self._steps_of(logger.log_dir) or not os.path.isdir(logger.log_dir):
-                return False
-        logger._version = version
-        rows = _read_log(logger)[: count + 1] if count else []
+            is_own = bool(self._steps_of(logger.log_dir)) and os.path.isdir(logger.log_dir)
+            is_free = not os.path.exists(_file_of(logger))
+            rows = _read_log(_file_of(logger)) if is_own else []
+        if count and len(rows) <= count and (copy := self._mirror.fetch(name, 0, waits=True)):
+            rows = max(rows, _read_log(copy), key=len)
+        if not is_own and not rows:
+            return False
+        if is_own or is_free:
+            logger._version = version
+        else:
+            begin_new_versions([logger])
+        rows = rows[: count + 1] if count else []
+        self._kept_rows[id(logger)] = 0
         writer = open_without_deleting(logger)
         writer.metrics_keys = rows[0] if rows else []
         path = writer.metrics_file_path
         if rows:
+            os.makedirs(logger.log_dir, exist_ok=True)
             with open(f"{path}.{os.getpid()}", "w", newline="") as file:
                 csv.writer(file).writerows(rows)
             os.replace(file.name, path)
@@ -126,9 +145,16 @@ class Outputs:
         if self._trainer.is_global_zero and isinstance(filepath, (str, os.PathLike)):
             if self.muted and self._trainer.global_step in self._steps_of(str(filepath)):
                 return  # The file has this step already. In a repetition, the model has the next step's weights.
-            self._saved_at[str(filepath)] = self._trainer.global_step
+            self.best.saved(str(filepath))
             self._note(str(filepath))
-        own(filepath, *args, **kwargs)
+        try:
+            own(filepath, *args, **kwargs)
+        except Incomplete as e:
+            self.unsaved = str(e)
+
+    def _remove(self, own: Callable, filepath: Any) -> None:
+        if not self.unsaved:
+            own(filepath)
 
     def _exists(self, own: Callable, filepath: str, trainer: Any) -> bool:
         """Overlooks the checkpoint of a step that is repeated. Lightning would otherwise add a version to its name."""
@@ -150,24 +176,14 @@ class Outputs:
                     return dict(saved["optimizer_states"][0])
         return None
 
-    def replace_absent_best(self, job: str, refuse: Refusals) -> bool:
-        """Saves the last weights in place of a best checkpoint that this machine lacks, and reports whether it did."""
-        replaced = False
-        for callback in model_checkpoints(self._trainer):
-            path = callback.best_model_path
-            if path in self._inherited and path not in self._saved_at and not callback._fs.exists(path):
-                text = self._inherited[path].absence(job, f"best_model_path names the last weights, {LAST_WEIGHTS}")
-                refuse("missing-best", text)
-                callback.best_model_path = os.path.join(callback.dirpath, LAST_WEIGHTS)
-                self._trainer.save_checkpoint(callback.best_model_path, callback.save_weights_only)
-                log.warning("%s", text)
-                replaced = True
-        return replaced
+
+def _file_of(logger: Any) -> str:
+    return os.path.join(logger.log_dir, "metrics.csv")
 
 
-def _read_log(logger: Any) -> list[list[str]]:
+def _read_log(path: str) -> list[list[str]]:
     try:
-        with open(os.path.join(logger.log_dir, "metrics.csv"), newline="") as file:
+        with open(path, newline="") as file:
             return list(csv.reader(file))
     except FileNotFoundError:
         return []

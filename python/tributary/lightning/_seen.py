@@ -3,9 +3,9 @@
 That process has run them already. It repeats the end of the step only for Lightning's own callbacks and loggers, which
 write in the leader alone. In place of each hook of the script, it repeats what that hook did to the trainer.
 
-All hooks run again after a rollback. Otherwise a hook runs again, with a warning, in two cases. That of a subclass of
-ModelCheckpoint is the save which the last leader may not have made. And a callback whose state is large, or differs
-from the leader's, has gone back to a state that has yet to see the hook.
+All hooks run again after a rollback. Otherwise a hook runs again in two cases. That of a subclass of ModelCheckpoint is
+the save which the last leader may not have made. And a callback whose state is large, or differs from the leader's, has
+gone back to a state that has yet to see the hook. What the second call does to the module and to variables is undone.
 """
 
 import contextlib
@@ -16,12 +16,12 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
-from .._base.once import WarnOnce
 from .._base.script_files import is_library
-from .._evaluation.effects import replacing
-from .._frameworks.job_state import SmallStates, warn_of_second_call
+from .._evaluation.effects import Snapshot, replacing
+from .._frameworks.job_state import SmallStates
 from .._loop.objects import from_text
 from ._contract import package_of
+from ._numbers import Numbers, changes
 
 EPOCH_START = ("on_train_epoch_start",)
 EPOCH_END = ("on_train_epoch_end",)
@@ -52,16 +52,16 @@ class _Moment:
     effects: dict[str, list[_Effects]] = dataclasses.field(default_factory=dict)  # by the profiler's name of a hook
     rows: Calls = dataclasses.field(default_factory=list)  # that a validation has given to the loggers
     metrics: dict = dataclasses.field(default_factory=dict)  # that it has changed
+    numbers: dict = dataclasses.field(default_factory=dict)  # of the script, that it has changed
 
 
 class SeenHooks:
     """Records the latest moments while this process does not lead, and replays those that come again."""
 
-    def __init__(self, trainer: Any, job: str) -> None:
+    def __init__(self, trainer: Any, numbers: Numbers) -> None:
         self._trainer = trainer
-        self._job = job
+        self._numbers = numbers
         self._kinds = sys.modules[package_of(trainer)].callbacks
-        self._warn = WarnOnce()
         self._moments: dict[tuple, _Moment] = {}
         self._states = SmallStates()
         self._step = 0
@@ -127,8 +127,10 @@ class SeenHooks:
                 yield action
 
         before = dict(connector._callback_metrics)
+        numbers = self._numbers.values()
         with replacing(trainer.profiler, profile=profile), _noting(connector, "log_metrics", moment.rows):
             own()
+        moment.numbers = changes(numbers, self._numbers.values())
         moment.metrics = {name: x for name, x in connector._callback_metrics.items() if x is not before.get(name)}
 
     @contextlib.contextmanager
@@ -143,11 +145,12 @@ class SeenHooks:
         effects.stops = trainer.should_stop and not stopped
 
     def _replay(self, moment: _Moment, own: Callable[[], Any], has_effects: bool) -> None:
+        self._numbers.assign(moment.numbers if has_effects else {})
         recorded = {name: iter(effects) for name, effects in moment.effects.items()}
         with contextlib.ExitStack() as stack:
             for name, owner, hook in self._of_script(moment.hooks):
                 if effects := next(recorded.get(name, iter(())), None):
-                    stand_in = functools.partial(self._repeat, effects, owner, hook, getattr(owner, hook))
+                    stand_in = functools.partial(self._repeat, effects, owner, getattr(owner, hook))
                     stack.enter_context(replacing(owner, **{hook: stand_in if has_effects else lambda *_: None}))
             if moment.hooks is VALIDATION:
                 self._replay_validation(moment)
@@ -164,27 +167,25 @@ class SeenHooks:
                 connector.log_metrics(*args, **options)
             loop.on_run_end()
 
-    def _reason_to_run(self, effects: _Effects, owner: Any) -> str:
-        """Returns why a hook has to run again, or "" if its recorded effects are enough."""
-        if isinstance(owner, self._kinds.Checkpoint):
-            return "a new leader repeats the last save"
-        if effects.before is None or effects.after is None:
-            return "its state is too large to compare with the last leader's, or is no plain data"
-        if self._state_of(owner) not in (effects.before, effects.after) or self._score_of(owner) != effects.score:
-            return "its state or its metric differs from the last leader's"
-        return ""
+    def _must_run(self, effects: _Effects, owner: Any) -> bool:
+        """Reports whether the recorded effects of a hook are not enough."""
+        if isinstance(owner, self._kinds.Checkpoint) or effects.before is None or effects.after is None:
+            return True
+        return self._state_of(owner) not in (effects.before, effects.after) or self._score_of(owner) != effects.score
 
-    def _repeat(self, effects: _Effects, owner: Any, name: str, hook: Callable, *args: Any) -> None:
+    def _repeat(self, effects: _Effects, owner: Any, hook: Callable, *args: Any) -> None:
         trainer = self._trainer
-        if reason := self._reason_to_run(effects, owner):
-            warn_of_second_call(self._warn, self._job, owner, name, reason)
+        if self._must_run(effects, owner):
+            reached = {"module": trainer.lightning_module, "hook": getattr(hook, "__func__", hook)}
+            before = Snapshot(reached, ignored=[trainer, *trainer.callbacks])
             hook(*args)
+            before.restore()
             return
         if effects.after is not None and self._state_of(owner) != effects.after:
             owner.load_state_dict(from_text(effects.after, trainer.strategy.root_device))
         trainer.should_stop |= effects.stops
         for log_args, options in effects.logs:
-            if not any(isinstance(x, torch.nn.Module) for x in log_args):  # A torchmetric has been reset since.
+            if all(getattr(x, "update_called", True) for x in log_args):  # A torchmetric may have been reset since.
                 trainer.fit_loop.epoch_loop._results.log(*log_args, **options)
         for save_args, options in effects.saves:
             trainer.save_checkpoint(*save_args, **options)

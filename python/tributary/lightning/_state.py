@@ -1,16 +1,18 @@
 """Brings the schedulers and the callbacks of a Lightning Trainer to the job's step."""
 
+import contextlib
 import copy
 import io
 import os
-from typing import Any, Iterator, Optional, Union
+from typing import Any, Callable, Iterator, Optional, Union
 
 import torch
 
+from .._frameworks.mirror import Mirror
 from .._wrap.schedulers import SchedulerReplay
-from ._outputs import model_checkpoints
+from ._best import model_checkpoints
 
-HISTORY = 1 << 20  # bytes of earlier states in the file, for a job that goes back to a checkpoint
+HISTORY = 1 << 20  # bytes of earlier states in the file, for a job that goes back. The last one is always there.
 
 
 class Schedules(SchedulerReplay):
@@ -75,16 +77,18 @@ class Schedules(SchedulerReplay):
 class SharedState:
     """The state that follows metrics, which cannot be computed again: that of callbacks and of ReduceLROnPlateau.
 
-    The leading process writes it to a file in the job's folder, for the processes that do not lead. A new leader
-    takes from it only what the job lacks: large states, and all states after a step of 0.8.0.
+    The leading process writes it to a file in the job's folder, for the end of `fit` in the other processes. A new
+    process takes from it only what the job lacks: large states, and all states after a step of 0.8.0.
     """
 
-    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, path: str) -> None:
+    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, path: str, mirror: Mirror) -> None:
         """Only `callbacks` are restored, because the job has a newer state of those in `store=`."""
         self._callbacks = callbacks
         self._trainer = trainer
         self._schedules = schedules
         self.path = path
+        self._mirror = mirror
+        self._is_kept = True  # whether other machines have the file as this process has written it
         # The step at which this process's own state changed last, and whether an epoch ended then.
         self._noted = (-1, False)
         self.changed = False
@@ -113,6 +117,24 @@ class SharedState:
             if epoch_ends:
                 state["end"] = self._end(within_step)
             self._write({**state, "earlier": self._history(step + 1 if within_step else step)})
+
+    @property
+    def step(self) -> int:
+        """The step at which this process's own state has changed last, or -1."""
+        return self._noted[0]
+
+    def keep(self, everywhere: bool = False) -> None:
+        """Has other machines copy the file, if it has changed."""
+        if everywhere or not self._is_kept:
+            self._is_kept = True
+            self._mirror.keep("state", 0, self.path, everywhere)
+
+    def receive(self) -> bool:
+        """Fetches the file with which the leader has ended, and reports whether that was on another disk."""
+        copy = self._mirror.fetch("state", 0)
+        if not copy or os.path.exists(self.path) and os.path.samefile(copy, self.path):
+            return False
+        return self._mirror.restore("state", 0, self.path, waits=False)
 
     def _end(self, within_step: bool) -> dict:
         trainer = self._trainer
@@ -146,14 +168,13 @@ class SharedState:
 
     def _history(self, step: int) -> list[tuple[int, bytes]]:
         """Returns the file's states before a step, the newest first, as far as they are small."""
-        if not os.path.exists(self.path) or os.path.getsize(self.path) > 4 * HISTORY:
-            return []
-        last = _load(self.path)
-        earlier = last.pop("earlier", [])
-        packed = io.BytesIO()
-        torch.save(last, packed)
-        history = [entry for entry in ((last["step"], packed.getvalue()), *earlier) if entry[0] < step]
-        while sum(len(data) for _, data in history) > HISTORY:
+        history: list[tuple[int, bytes]] = []
+        own = {c.state_key for c in self._callbacks}
+        for last, earlier in self._files()[:1]:
+            packed = io.BytesIO()
+            torch.save({**last, "callbacks": {key: x for key, x in last["callbacks"].items() if key in own}}, packed)
+            history = [entry for entry in ((last["step"], packed.getvalue()), *earlier) if entry[0] < step]
+        while len(history) > 1 and sum(len(data) for _, data in history) > HISTORY:
             history.pop()
         return history
 
@@ -191,11 +212,19 @@ class SharedState:
         """Makes the next `restore` replace this process's own state, even if that is newer."""
         self._noted = (-1, False)
 
-    def is_missing(self, step: int) -> bool:
-        """Reports whether the file lacks the state for a step, although the Trainer has one that belongs there."""
-        if self._read(step) is not None:
+    def is_missing(self, step: int, changed_at: int = -1) -> bool:
+        """Reports whether no machine has the state for a step, although the Trainer has one that belongs there.
+
+        A state from before the step `changed_at` is outdated.
+        """
+
+        def is_found() -> bool:
+            return (self._read(step) or {"step": -2})["step"] >= changed_at
+
+        if is_found() or not (self._schedules.plateaus or any(c.state_dict() for c in self._callbacks)):
             return False
-        return bool(self._schedules.plateaus) or any(c.state_dict() for c in self._callbacks)
+        self._mirror.fetch("state", 0, waits=True)
+        return not is_found()
 
     def _write(self, state: dict) -> None:
         folder = os.path.dirname(self.path)
@@ -204,6 +233,7 @@ class SharedState:
             return  # A script that writes only to a URL needs no folder. Its successor reports the missing file.
         torch.save(state, f"{self.path}.{os.getpid()}")
         os.replace(f"{self.path}.{os.getpid()}", self.path)
+        self._is_kept = False
 
     def restore(self, step: int) -> tuple[int, bool]:
         """Takes the state from the file.
@@ -225,6 +255,8 @@ class SharedState:
                 load_checkpoint_state(callback, saved, state.get("cwd"))
             elif saved and current:
                 callback.load_state_dict(saved)
+        if current:
+            self._noted = max(self._noted, (state["step"], False))
         if current and self._schedules.plateaus and state["step"] >= 0:
             self._schedules.load_plateaus(state, state["step"])
             self._schedules.move(step)
@@ -235,13 +267,20 @@ class SharedState:
 
     def _states_until(self, step: int) -> Iterator[dict]:
         """Yields the file's states up to a step, the newest first."""
-        try:
-            state = _load(self.path)
-        except FileNotFoundError:
-            return
-        if state["step"] <= step:
-            yield state
-        yield from (_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step)
+        for state, earlier in self._files():
+            if state["step"] <= step:
+                yield state
+            yield from (_load(io.BytesIO(data)) for at, data in earlier if at <= step)
+
+    def _files(self) -> list[tuple[dict, list]]:
+        """Returns the last state and the earlier ones of this disk's file and of another leader's, the later first."""
+        paths = {os.path.realpath(path) for path in (self.path, self._mirror.fetch("state", 0)) if path}
+        files = []
+        for path in sorted(paths):
+            with contextlib.suppress(FileNotFoundError):
+                state = _load(path)
+                files.append((state, state.pop("earlier", [])))
+        return sorted(files, key=lambda file: (file[0]["step"], file[0]["epoch_ends"]), reverse=True)
 
 
 def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> None:
@@ -250,6 +289,8 @@ def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> Non
     folder = str(saved["dirpath"])
     if "://" in folder or os.path.isdir(os.path.dirname(folder) or "."):  # Another machine may have other paths.
         callback.dirpath = saved["dirpath"]  # A restarted logger has a new version, and so a new folder.
+    elif callback.dirpath:
+        saved = _with_paths(saved, lambda path: os.path.join(callback.dirpath, os.path.relpath(path, folder)))
     callback.load_state_dict({**saved, "dirpath": callback.dirpath})
 
 
@@ -257,8 +298,12 @@ def _seen_from_here(saved: dict, cwd: Optional[str]) -> dict:
     """Returns a ModelCheckpoint's state with paths that hold here, if its writer had another working directory."""
     if cwd is None or cwd == os.getcwd() or not os.path.isdir(cwd) or "://" in str(saved["dirpath"]):
         return saved
-    paths = {key: os.path.join(cwd, path) for key, path in saved.items() if key.endswith("path") and path}
-    best = {os.path.join(cwd, path): score for path, score in saved.get("best_k_models", {}).items()}
+    return _with_paths(saved, lambda path: os.path.join(cwd, path))
+
+
+def _with_paths(saved: dict, change: Callable[[str], str]) -> dict:
+    paths = {key: change(path) for key, path in saved.items() if key.endswith("path") and path}
+    best = {change(path): score for path, score in saved.get("best_k_models", {}).items()}
     return {**saved, **paths, "best_k_models": best}
 
 

@@ -1,19 +1,16 @@
 """Gives a process the state of the job's last leader after a takeover, a rollback or a resume."""
 
-import logging
 from typing import Any, Optional
 
 from .._frameworks.csv_logs import begin_new_versions
 from .._frameworks.job_state import JobState
-from .._frameworks.records import Records
 from .._launch.last_leader import LastLead
 from .._wrap.finished import Finished, has_own_eval
 from ..torch import Optimizer
+from ._figures import KEY, Figures
 from ._kept import KeptState
 from ._outputs import Outputs
 from ._state import SharedState
-
-log = logging.getLogger("tributary")
 
 
 class Succession:
@@ -24,15 +21,26 @@ class Succession:
     """
 
     def __init__(
-        self, trainer: Any, opt: Optimizer, job: JobState, kept: KeptState, shared: SharedState, first: int
+        self,
+        trainer: Any,
+        opt: Optimizer,
+        job: JobState,
+        kept: KeptState,
+        shared: SharedState,
+        figures: Figures,
+        outputs: Outputs,
+        first: int,
     ) -> None:
         self._trainer = trainer
         self._opt = opt
         self._job = job
         self._kept = kept
         self._shared = shared
+        self._figures = figures
         self._first = first
-        self.outputs = Outputs(trainer, Records(shared.path.removesuffix("state") + "files", job.submission))
+        self._step = 0  # of the job, at the last `is_stale`
+        self._went_back = False
+        self.outputs = outputs
         self._initial = self._save()
         self._has_led = False
         self._has_pushed = False
@@ -40,35 +48,59 @@ class Succession:
         self.owed: Optional[dict] = None
 
     def _save(self) -> dict:
-        return {**self._kept.save(), "outputs": self.outputs.save(), "steps": self._opt.steps}
+        return {
+            **self._kept.save(),
+            "outputs": self.outputs.save(),
+            "steps": self._opt.steps,
+            "file": self._shared.step,
+        }
 
     def before_push(self) -> None:
-        """Gives the state to a push of rank 0, and drops what a leader's other ranks have logged."""
+        """Gives the state to a push of rank 0, and its figures to that of any rank."""
         self._has_pushed = True
         if self._job.is_due:
-            self._job.write(self._save())
-        elif self._opt.leads:
-            self._kept.show_first_rank()
+            self.outputs.keep()
+            saved = self._save()
+            if not self._kept.is_whole(saved):
+                self._shared.keep()
+            self._job.write(saved)
+        self._figures.before_push()
 
     def is_stale(self) -> bool:
         """Reports whether `load` is due."""
-        self._is_stale |= self._job.is_stale(self._opt.leads)
+        due = self._opt._due
+        self._went_back |= due.steps_done < self._step
+        self._is_stale |= self._job.is_stale(self._opt.leads) or self._was_replaced()
+        self._step = due.steps_done
         return self._is_stale
 
-    def load(self, step: int, epoch_steps: int) -> None:
-        """Loads the state for the job's step. In a leader it sets `owed`, if the job has a state."""
+    def _was_replaced(self) -> bool:
+        """Reports whether another process has computed this one's rank in steps that it has missed."""
+        due = self._opt._due
+        if due.ended or due.step <= self._step + 1:
+            return False
+        return bool(self._opt._loop.notes.of_rank().get(KEY, {}).get("step") == due.step)
+
+    def load(self, step: int) -> None:
+        """Loads the state for the job's step. It sets `owed` if the job has a state, and this process has work."""
         self._is_stale = False
         leads = self._opt.leads
         saved = self._job.read()
+        self.outputs.best.load(saved["outputs"]["best"] if saved else {})
         if saved is not None and self._keeps_files(saved, step):
             self._shared.forget_own()
             saved = None
-        self.owed = saved if leads else None
+        self.owed = saved if leads or not self._opt._due.ended else None
+        self._figures.forget(self._went_back, repeats=self.owed is not None)
+        self.outputs.unsaved = ""
+        self._went_back = False
         begins = step == self._first and not self._has_ended_within(step)
         if saved is not None:
             self._load_from_job(saved, step)
         elif not begins:
-            self._load_from_file(step, epoch_steps)
+            if leads:
+                self._require_file(step)
+            self._shared.restore(step)
         elif self._has_pushed:
             self._kept.load(self._initial, step)
             self._trainer._logger_connector.reset_results()  # They have another rank's numbers, or those of lost steps.
@@ -99,32 +131,23 @@ class Succession:
     def _load_from_job(self, saved: dict, step: int) -> None:
         shared = self._shared
         if not self._kept.is_whole(saved):
-            self._warn_if_missing(step)
-            shared.restore(step if shared.is_missing(step - 1) else step - 1)
+            at = (
+                step if "file" not in saved and shared.is_missing(step - 1) else step - 1
+            )  # 0.10.0 kept one large state.
+            if self.owed is not None:
+                self._require_file(at, saved.get("file", -1))
+            shared.forget_own()
+            shared.restore(at)
         self._kept.load(saved, step - 1)
-        if not self._opt.leads:
+        if self.owed is None:
             shared.restore_step_end(step)
 
-    def _load_from_file(self, step: int, epoch_steps: int) -> None:
-        self._warn_if_missing(step)
-        is_behind = self._shared.restore(step) < (step, True)
-        if is_behind and step % epoch_steps == 0 and self._opt.leads and not self._opt._due.ended:
-            log.warning(
-                "job %r: the last leading process may have ended before it had validated and saved epoch %d, "
-                "and that is not repeated",
-                self._opt.job,
-                step // epoch_steps - 1,
-            )
-
-    def _warn_if_missing(self, step: int) -> None:
-        if self._shared.is_missing(step):
-            self._opt._warn(
-                "job %r: this process cannot find the state of callbacks that the job lacks, such as large ones, "
-                "for step %d in %s, so they may start over: keep that folder on a file system that all "
-                "processes share, or copy the file to default_root_dir",
-                self._opt.job,
-                step,
-                self._shared.path,
+    def _require_file(self, step: int, changed_at: int = -1) -> None:
+        if self._shared.is_missing(step, min(changed_at, step)):
+            self._opt._refuse(
+                "unstored-value",
+                f"job {self._opt.job!r}: no machine has the state of its callbacks for step {step}, which is too large "
+                f"for the job or no plain data: put back {self._shared.path}, or train again under another job name",
             )
 
     def _begin_outputs(self, step: int) -> None:
@@ -154,4 +177,4 @@ class Succession:
         """Loads the state again, where the last leader has saved it. The hooks before may have changed it."""
         assert self.owed is not None
         self._kept.load(self.owed, step - 1)
-        self._kept.show_first_rank()
+        self._figures.in_place_of_push(self._kept.sums_of_earlier_release(self.owed))

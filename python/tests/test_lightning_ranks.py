@@ -1,0 +1,311 @@
+"""Under tributary.lightning, the data, the figures and the callbacks of all ranks are those of DDP's processes."""
+
+import contextlib
+import csv
+import importlib.util
+import logging
+import os
+import re
+import shutil
+import unittest
+import warnings
+from unittest import mock
+
+import torch
+from torch.utils.data import DataLoader, DistributedSampler
+
+import tributary
+from cluster import Cluster
+from test_epochs import warnings as logged
+from test_run import Launch
+from tributary._base.state_marks import with_marks
+from tributary._frameworks.job_state import JobState
+from tributary._frameworks.mirror import Mirror
+from tributary._launch import job_queries
+
+HAS_LIGHTNING = bool(importlib.util.find_spec("pytorch_lightning"))
+VALUES = torch.arange(23.0)[:, None] ** 2
+
+if HAS_LIGHTNING:
+    import torchmetrics
+
+    import lit
+
+    logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
+
+    class Module(lit.pl.LightningModule):
+        """Calls `each` with itself and the batch, and fails in the step `crash`."""
+
+        def __init__(self, each=lambda module, x: None, crash=None, **metrics):
+            super().__init__()
+            self.weight = torch.nn.Parameter(torch.zeros(1))
+            self.each, self.crash, self.seen = each, crash, []
+            for name, metric in metrics.items():
+                setattr(self, name, metric)
+
+        def training_step(self, x):
+            if self.global_step == self.crash:
+                raise MemoryError
+            self.seen.append(x.flatten().tolist())
+            self.each(self, x)
+            return (self.weight - x.mean()).square().sum()
+
+        def validation_step(self, x):
+            self.log("score", abs(self.current_epoch - 1.0))
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(self.parameters(), lr=0.01)
+
+
+def batches_of_ddp(rank, epoch, seed=0, values=VALUES, **options):
+    sampler = DistributedSampler(values, 2, rank, seed=seed)
+    sampler.set_epoch(epoch)
+    return [x.flatten().tolist() for x in DataLoader(values, 4, sampler=sampler, **options)]
+
+
+def in_turns(*args, **options):
+    """Returns the batches of DDP's first epoch as one process computes them."""
+    return [batch for pair in zip(*(batches_of_ddp(rank, 0, *args, **options) for rank in (0, 1))) for batch in pair]
+
+
+@unittest.skipUnless(HAS_LIGHTNING, "NOT RUN: pytorch_lightning is not installed")
+class Ranks(Launch):
+    """One process computes two ranks. The conformance test has two processes."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster()
+        cls.addClassCleanup(cls.cluster.close)
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, TRIBUTARY_NATS=self.cluster.nats))
+        self.enterContext(warnings.catch_warnings(action="ignore"))
+        self.enterContext(logged())
+
+    def fit(self, module, job, loader=None, seed=0, store=None, **changes):
+        torch.manual_seed(seed)
+        options = {"max_epochs": 1, "accumulate_grad_batches": 1, "callbacks": [], "logger": False, "enable_checkpointing": False,
+                   "use_distributed_sampler": True, "limit_val_batches": 0, **changes}
+        trainer = tributary.lightning.adopt(lit.trainer(self.dir / job, **options), job, ranks=2, store=store)
+        with contextlib.suppress(MemoryError):
+            trainer.fit(module, loader or DataLoader(VALUES, 4), DataLoader(VALUES, 23))
+        return trainer
+
+    def seen(self, job, loader=None, **changes):
+        self.fit(module := Module(), job, loader, **changes)
+        return module.seen
+
+    def test_each_rank_has_the_batches_of_ddp(self):
+        self.assertEqual(self.seen("shuffled", DataLoader(VALUES, 4, shuffle=True)), in_turns())
+        self.assertEqual(self.seen("whole", DataLoader(VALUES[:21], 4, drop_last=True)), in_turns(0, VALUES[:21], drop_last=True))
+        self.assertEqual(self.seen("sampler", DataLoader(VALUES, 4, sampler=range(22, 2, -1))), in_turns(0, VALUES[3:].flip(0)))
+        self.assertEqual(sum(self.seen("asked", use_distributed_sampler=False), []), VALUES.flatten().tolist())
+
+    def test_a_job_keeps_the_seed_of_its_creator(self):
+        self.assertEqual(self.seen("seeded", seed=5), in_turns(5))
+        self.assertEqual(torch.initial_seed(), 5)
+        self.assertEqual(self.seen("seeded", seed=6, max_epochs=2)[-1], batches_of_ddp(1, 1, seed=5)[-1])
+        with mock.patch.dict(os.environ, PL_GLOBAL_SEED="7"):
+            self.assertEqual(self.seen("everything"), in_turns(7))
+
+    def test_a_job_of_an_earlier_release_keeps_its_order_and_seed(self):
+        stored, describe = VALUES.flatten().tolist(), job_queries.describe
+        shuffled = DataLoader(VALUES, 4, shuffle=True)
+        with_zero = self.seen("zero", shuffled, max_epochs=2, use_distributed_sampler=False)
+        for job, loader, want in ("old", None, stored), ("old-shuffled", shuffled, sum(with_zero[-6:], [])):
+            self.seen(job, loader, use_distributed_sampler=False)
+            with mock.patch.object(job_queries, "describe", lambda *args: describe(*args)._replace(seed=None)):
+                self.assertEqual(sum(self.seen(job, loader, seed=5, max_epochs=2)[-6:], []), want)
+
+    def test_other_data_is_refused(self):
+        self.fit(Module(crash=2), "other")
+        with self.assertRaisesRegex(tributary.Refused, "other-data"):
+            self.fit(Module(), "other", DataLoader(VALUES + 1, 4))
+
+    def test_figures_cover_all_ranks_also_after_a_restart(self):
+        def each(module, x):
+            module.log("mean", x.mean(), on_step=True, on_epoch=True, sync_dist=True)
+            module.log("own", x.mean(), on_step=False, on_epoch=True)
+            module.total.update(x)
+            module.ever.update(x)
+            module.log("total", module.total, on_step=False, on_epoch=True)
+
+        for crash in 3, 5, None:
+            module = Module(each, crash, total=torchmetrics.SumMetric(), ever=torchmetrics.CatMetric())
+            self.fit(module, "figures", max_epochs=2, logger=lit.pl.loggers.CSVLogger(self.dir, "log"))
+        rows = list(csv.DictReader((self.dir / "log/version_0/metrics.csv").read_text().splitlines()))
+        batches = torch.tensor([[batches_of_ddp(rank, epoch) for epoch in (0, 1)] for rank in (0, 1)])
+        for name, want in {"mean_step": batches.mean((0, 3)).flatten(), "mean_epoch": batches.mean((0, 2, 3)),
+                           "own": batches[0].mean((1, 2)), "total": batches.sum((0, 2, 3))}.items():
+            torch.testing.assert_close(torch.tensor([float(row[name]) for row in rows if row[name]]), want, msg=name)
+        self.assertEqual(module.ever.compute().flatten().tolist(), batches.flatten().tolist())
+
+    def test_a_step_without_a_reader_waits_for_no_other_rank(self):
+        module = Module(lambda module, x: module.log("mean", x.mean(), sync_dist=True, prog_bar=True))
+        with mock.patch.object(JobState, "read_all", autospec=True, side_effect=JobState.read_all) as read:
+            trainer = self.fit(module, "lazy", max_epochs=2, logger=lit.pl.loggers.CSVLogger(self.dir), log_every_n_steps=50)
+        self.assertEqual(read.call_count, 2)
+        self.assertEqual(trainer.callback_metrics["mean"], torch.tensor([batches_of_ddp(rank, 1)[-1] for rank in (0, 1)]).mean())
+
+    def test_figures_that_cannot_cover_all_ranks_are_refused_in_the_first_step(self):
+        class Late(Module):
+            def on_train_batch_end(self, outputs, x, _):
+                self.late(self, x)
+
+        class Collecting(Module):
+            def on_train_epoch_end(self):
+                self.log("mean", torch.tensor(self.seen).mean(), sync_dist=True)
+
+        def updates(module, x):
+            module.metric.update(x.flatten().repeat(8000).sigmoid(), torch.ones(32000, dtype=torch.long))
+
+        def computes(module, x):
+            module.metric.update(x)
+            module.metric.compute()
+
+        def late(call, **metrics):
+            module = Late(**metrics)
+            module.late = call
+            return module
+
+        def cases(follows):
+            own = {"sync_on_compute": not follows}
+            return {"self.metric is computed within": Module(computes, metric=torchmetrics.SumMetric(**own)),
+                    "self.metric is updated after": late(computes if follows else lambda m, x: m.metric.update(x), metric=torchmetrics.SumMetric(**own)),
+                    "on_train_batch_end logs 'mean'": late(lambda m, x: m.log("mean", x.mean(), sync_dist=not follows)),
+                    "states of self.metric exceed": Module(updates, metric=torchmetrics.AUROC("binary", thresholds=200 if follows else None)),
+                    "combines self.seen": Module(updates, metric=torchmetrics.AUROC("binary", **own)) if follows else Collecting()}
+
+        for i, (text, module) in enumerate(cases(False).items()):
+            with self.subTest(text), self.assertRaisesRegex(tributary.Refused, text):
+                self.fit(module, f"refused-{i}")
+            self.assertLessEqual(len(module.seen), 2)
+        for i, module in enumerate(cases(True).values()):
+            self.assertEqual(self.fit(module, f"advised-{i}").global_step, 3)
+
+    def test_a_validation_within_a_step_is_refused(self):
+        for i, options in enumerate(({"val_check_interval": 0.5}, {"val_check_interval": 2, "check_val_every_n_epoch": None})):
+            options.update(accumulate_grad_batches=2, limit_val_batches=1, max_epochs=2)
+            with self.assertRaisesRegex(tributary.Refused, "would fall within a step") as refusal:
+                self.fit(Module(), f"inner-{i}", **options)
+            advice = {name: int(x) for name, x in re.findall(r"(\w+)=(\d+)", str(refusal.exception))}
+            self.assertIn("score", self.fit(Module(), f"inner-{i}", **{**options, **advice}).callback_metrics)
+
+    def test_a_callback_follows_the_batches_of_the_first_rank(self):
+        class Follower(lit.pl.Callback):
+            def __init__(self):
+                self.state = {"begun": 0, "ended": []}
+
+            def on_train_batch_start(self, *_):
+                self.state["begun"] += 1
+
+            def on_train_batch_end(self, trainer, module, outputs, x, _):
+                self.state["ended"].append([x.flatten().tolist(), outputs["loss"].item(), module.weight.item(), trainer.global_step])
+
+            def state_dict(self):
+                return self.state
+
+            def load_state_dict(self, state):
+                self.state = state
+
+        calm = Follower()
+        self.fit(Module(), "calm", max_epochs=2, accumulate_grad_batches=2, callbacks=[calm])
+        batches, _, weights, steps = zip(*calm.state["ended"])
+        self.assertEqual((calm.state["begun"], list(batches)), (6, batches_of_ddp(0, 0) + batches_of_ddp(0, 1)))
+        self.assertEqual((steps, [round(x * 200) for x in weights]), ((0, 1, 2, 2, 3, 4), list(steps)))  # Each update is clipped.
+        for crash in 1, 2, None:
+            self.fit(Module(crash=crash), "restarted", max_epochs=2, accumulate_grad_batches=2, callbacks=[restarted := Follower()])
+        self.assertEqual(restarted.state["begun"], 6)
+        self.assertEqual([[row[0], *row[2:]] for row in restarted.state["ended"]], [[row[0], *row[2:]] for row in calm.state["ended"]])
+
+    def test_numbers_in_attributes_count_once_and_survive_a_restart(self):
+        class Annealed(Module):
+            batches = 0
+
+            def on_train_batch_start(self, *_):
+                self.batches += 1
+
+        class Halves(lit.pl.Callback):
+            epochs = 0
+
+            def on_train_epoch_end(self, trainer, module):
+                self.epochs += 1
+                module.dropout.p /= 2
+
+        for crash in 3, 7, None:
+            self.fit(module := Annealed(crash=crash, dropout=torch.nn.Dropout(0.8)), "numbers", max_epochs=3, callbacks=[halves := Halves()])
+        self.assertEqual((module.batches, halves.epochs, module.dropout.p), (9, 3, 0.1))
+
+    def test_a_checkpoint_without_the_optimizers_state_displaces_none(self):
+        own = tributary.Optimizer.state_dict
+
+        def state_dict(opt):
+            return with_marks({**own(opt), "state": {}}, missing="it is lost") if opt.version > 3 else own(opt)
+
+        with mock.patch.object(tributary.Optimizer, "state_dict", state_dict), self.assertRaisesRegex(tributary.Refused, "it is lost"):
+            self.fit(Module(), "incomplete", max_epochs=3, enable_checkpointing=True)
+        self.assertEqual([path.name for path in self.dir.rglob("*.ckpt")], ["epoch=0-step=3.ckpt"])
+
+    def test_a_large_state_that_follows_the_batches_needs_the_store(self):
+        class Average(lit.pl.Callback):
+            def __init__(self):
+                self.sums = torch.zeros(2**16)
+
+            def on_train_batch_start(self, *_):
+                self.sums += 1
+
+            def state_dict(self):
+                return {"sums": self.sums}
+
+            def load_state_dict(self, state):
+                self.sums.copy_(state["sums"])
+
+        with self.assertRaisesRegex(tributary.Refused, "Average changes with the training batches"):
+            self.fit(Module(), "large", callbacks=[Average()])
+        self.fit(Module(), "stored", callbacks=[stored := Average()], store=stored)
+        self.assertEqual(stored.sums.unique().tolist(), [3])
+
+    def fit_best(self, job, disk, crash=None):
+        """Each disk has a folder that the others cannot reach."""
+        (self.dir / disk).mkdir(exist_ok=True)
+        with contextlib.chdir(self.dir / disk), mock.patch.multiple("tributary.lightning._fit", job_folder=lambda *_: os.getcwd(), setup_folder=lambda *_: "."):
+            return self.fit(Module(crash=crash), job, default_root_dir=".", max_epochs=4, limit_val_batches=1, enable_checkpointing=True,
+                            callbacks=[lit.pl.callbacks.ModelCheckpoint("best", monitor="score")], logger=lit.pl.loggers.CSVLogger(".", "log"))
+
+    def test_the_best_checkpoint_and_the_log_survive_their_disk(self):
+        self.fit_best("moves", "lost", crash=1)
+        other = Mirror("moves", job_queries.describe("moves", {}).submission, {}, self.dir / "kept/.tributary-moves")
+        self.addCleanup(other.close)
+        keep = Mirror.keep
+
+        def keep_with_both(mirror, name, step, *args):
+            keep(mirror, name, step, *args)
+            self.assertTrue(other.fetch(name, step, waits=True))
+
+        with mock.patch.object(Mirror, "keep", keep_with_both):
+            self.fit_best("moves", "lost", crash=10)
+        other.close()
+        want = (self.dir / "lost/best/epoch=1-step=6.ckpt").read_bytes()
+        shutil.rmtree(self.dir / "lost")
+        (self.dir / "kept/best").mkdir()
+        (self.dir / "kept/best/epoch=1-step=6.ckpt").write_text("of another experiment")
+        best = self.fit_best("moves", "kept").checkpoint_callback.best_model_path
+        self.assertEqual((self.dir / "kept" / best).read_bytes(), want)
+        self.assertEqual((self.dir / "kept/best/epoch=1-step=6.ckpt").read_text(), "of another experiment")
+        rows = csv.DictReader((self.dir / "kept/log/version_0/metrics.csv").read_text().splitlines())
+        self.assertEqual([float(row["score"]) for row in rows], [1, 0, 1, 2])
+
+    def test_a_lost_best_checkpoint_is_refused_in_every_run(self):
+        self.enterContext(mock.patch("tributary._frameworks.mirror.PATIENCE", 0))
+        self.fit_best("gone", "lost", crash=10)
+        (self.dir / "lost").rename(self.dir / "away")
+        for _ in range(2):
+            with self.assertRaisesRegex(tributary.Refused, r"of step 6, was saved on \S+ as \S+/lost/best/epoch=1-step=6.ckpt"):
+                self.fit_best("gone", "other")
+        shutil.copytree(self.dir / "away/best", self.dir / "other/best", dirs_exist_ok=True)
+        self.assertTrue(os.path.exists(self.fit_best("gone", "other").checkpoint_callback.best_model_path))
+
+
+if __name__ == "__main__":
+    unittest.main()
