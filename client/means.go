@@ -65,7 +65,7 @@ func (t *chunkTask) average(i int) {
 			}
 		}
 	}
-	t.screened = append(t.screened, members...)
+	t.screened = append(t.screened, members)
 	payload.bytes, payload.checksum = bytes, mean.checksum
 	if !mean.finite {
 		*payload = encodedChunk{}

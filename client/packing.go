@@ -91,7 +91,7 @@ func (t *chunkTask) unpack() {
 		found.add(values, wire.F32)
 		t.payloads[0] = encodedChunk{bytes: values, checksum: found.checksum}
 	}
-	t.screened = append(t.screened, found)
+	t.screened = append(t.screened, []screened{found})
 }
 
 // widePayload returns chunk ci of c's i-th role as float32.

@@ -185,7 +185,7 @@ func BenchmarkBundleMean(b *testing.B) {
 	}
 	p := pipe.Worker()
 	for name, f := range map[string]*packed.Format{"float32": nil, "packed": p.Packing} {
-		t := chunkTask{kind: averaging, plan: p, payloads: make([]encodedChunk, 1)}
+		t := chunkTask{kind: averaging{}, plan: p, payloads: make([]encodedChunk, 1)}
 		for rank := range s.Ranks {
 			x := f.Over(slices.Repeat([]float32{1}, f.Words(p.Layout.P)))
 			t.members = append(t.members, &contribution{Contribution: Contribution{Rank: rank, Examples: 1}, tensors: []packed.Vector{x}})

@@ -28,7 +28,7 @@ func TestMeanInSpans(t *testing.T) {
 			a[i], b[i], mean[i] = float32(i), float32(5*i), float32(3*i)
 		}
 		average := func() *chunkTask {
-			task := &chunkTask{kind: averaging, plan: p, payloads: make([]encodedChunk, 1)}
+			task := &chunkTask{kind: averaging{}, plan: p, payloads: make([]encodedChunk, 1)}
 			for rank, values := range [][]float32{a, b} {
 				task.members = append(task.members, &contribution{Contribution: Contribution{Rank: rank, Examples: 1}, tensors: []packed.Vector{packed.Plain(values)}})
 			}
@@ -39,7 +39,7 @@ func TestMeanInSpans(t *testing.T) {
 		if got := task.payloads[0]; !slices.Equal(got.bytes, want) || got.checksum != wire.Checksum(want) {
 			t.Errorf("%v: the payload or its checksum differs", e)
 		}
-		if !slices.Equal(task.screened, []screened{{wire.Checksum(wire.Bytes32(a)), true}, {wire.Checksum(wire.Bytes32(b)), true}}) {
+		if !slices.Equal(task.screened[0], []screened{{wire.Checksum(wire.Bytes32(a)), true}, {wire.Checksum(wire.Bytes32(b)), true}}) {
 			t.Errorf("%v: the members are screened as %v", e, task.screened)
 		}
 		a[9], b[9] = math.MaxFloat32, math.MaxFloat32

@@ -56,13 +56,19 @@ func (p *Pacer) Opened(next uint64) {
 func (p *Pacer) Stepped() bool {
 	p.since++
 	p.stepCalls = p.called - p.stepFrom
-	q := p.called % p.Fragments
-	calls := p.since >= int64((q+1)*p.Every/p.Fragments-q*p.Every/p.Fragments) && !p.overdue() && p.called <= p.Rounds
+	calls := p.since >= int64(p.stepsBefore(p.called)) && !p.overdue() && p.called <= p.Rounds
 	if calls {
 		p.called, p.since = p.called+1, 0
 	}
 	p.stepFrom = p.called
 	return calls
+}
+
+// stepsBefore returns the inner steps between the call of a round and the call before it. The rounds of all fragments
+// divide Every steps as evenly as whole numbers can: 10 steps and 3 fragments give 3, 3 and 4.
+func (p *Pacer) stepsBefore(round uint64) uint64 {
+	fragment := round % p.Fragments
+	return (fragment+1)*p.Every/p.Fragments - fragment*p.Every/p.Fragments
 }
 
 // overdue reports whether the open round must close before another round may be called.
@@ -86,18 +92,38 @@ func (p *Pacer) End() uint64 { return min(p.next+p.Fragments, p.Rounds) }
 // readiness for a round, and blocked means that the learner is waiting for a commit.
 func (p *Pacer) Choose(state func(round uint64) Readiness, blocked bool) []uint64 {
 	lead := slices.Max(p.leads[:])
-	if lead == 0 { // includes the rounds that will be called during the next inner step
-		return p.Ready(state, p.called+max(p.stepCalls, 1)-1)
+	if lead == 0 {
+		return p.onTime(state)
 	}
-	for end := min(p.called+lead, p.End()); end > p.called && state(end-1) != Sent; end-- {
-		if state(end-1) == Trained {
-			return []uint64{end - 1}
-		}
+	if round, ok := p.early(state, lead); ok {
+		return []uint64{round}
 	}
-	if !blocked && !p.overdue() && slices.Min(p.leads[:]) > 0 {
+	if isAlwaysLate := slices.Min(p.leads[:]) > 0; isAlwaysLate && !blocked && !p.overdue() {
 		return nil
 	}
-	rounds := p.Ready(state, p.called) // the open round may need this learner for its quorum
+	return p.forQuorum(state)
+}
+
+// onTime is the choice of a learner whose uploads end before the next call. It sends for the rounds that have been
+// called, and for those that will be during its next inner step.
+func (p *Pacer) onTime(state func(round uint64) Readiness) []uint64 {
+	return p.Ready(state, p.called+max(p.stepCalls, 1)-1)
+}
+
+// early is the choice of a learner whose uploads last lead calls: the latest round that is called by then, and for
+// which it has trained. It never goes back behind a round that it has sent.
+func (p *Pacer) early(state func(round uint64) Readiness, lead uint64) (round uint64, ok bool) {
+	for end := min(p.called+lead, p.End()); end > p.called && state(end-1) != Sent; end-- {
+		if state(end-1) == Trained {
+			return end - 1, true
+		}
+	}
+	return 0, false
+}
+
+// forQuorum chooses the oldest called round, which may be unable to close without this learner.
+func (p *Pacer) forQuorum(state func(round uint64) Readiness) []uint64 {
+	rounds := p.Ready(state, p.called)
 	return rounds[:min(1, len(rounds))]
 }
 
