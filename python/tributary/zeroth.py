@@ -4,12 +4,13 @@ from typing import Any, Callable, Optional
 
 import torch
 
+from ._base.generators import States
 from ._loop.description import Kind
 from ._loop.sharded import refuse_sharded
 from ._tables.tables import refuse_tables
 from .errors import TributaryError
 from .model import Named, tensors_of, unwrap
-from .seeds import states_of
+from .seeds import readable
 from .torch import Optimizer
 
 FLAT_STEPS = 5  # A single batch may have a flat loss, such as an accuracy.
@@ -54,14 +55,13 @@ class ZerothOrder(Optimizer):
             raise TributaryError("step() needs a function that returns the loss, and no backward(): opt.step(lambda: loss_fn(model(x), y))")
         if examples == 0:
             return None
-        draws = states_of(self._loop.generators)
+        draws = States(readable(self._loop.generators))
         forward = closure
         losses: list[float] = []
 
         def loss_at(params: Any) -> float:
             self._loop.tensors.install(lambda: params)
-            for generator, state in draws:  # the same dropout at every point
-                generator.set_state(state)
+            draws.restore()  # the same dropout at every point
             try:
                 value = forward()
             except RuntimeError as e:

@@ -8,12 +8,13 @@ from typing import Any, Iterator, Sequence
 import numpy as np
 import torch
 
+from .._base.generators import OF_PYTHON, States, global_states
 from .._base.inspection import attributes_of
 from .._base.reach import CALLABLES, Reach, value_of
 from ..seeds import seed_all
 
 GENERATORS = (torch.Generator, random.Random, np.random.RandomState, np.random.Generator)
-GLOBAL = (torch.default_generator, getattr(random.random, "__self__"), getattr(np.random.rand, "__self__"))
+GLOBAL = (torch.default_generator, *OF_PYTHON)
 SEARCHED = 5000  # objects in which generators are looked for, the nearest first
 LONGEST = 50  # A longer container holds data.
 METHODS = ("__call__", "__getitem__", "__getitems__", "forward")
@@ -21,56 +22,9 @@ HOLD_NOTHING = {type(None), bool, int, float, str, types.MethodWrapperType, type
 OFTEN_EMPTY = {dict, collections.OrderedDict, set}  # Each module has a dozen of these for its hooks.
 
 
-def _get_state(generator: Any) -> Any:
-    if isinstance(generator, np.random.Generator):
-        return generator.bit_generator.state
-    return generator.getstate() if isinstance(generator, random.Random) else generator.get_state()
-
-
-def _set_state(generator: Any, state: Any) -> None:
-    if isinstance(generator, np.random.Generator):
-        generator.bit_generator.state = state
-    elif isinstance(generator, random.Random):
-        generator.setstate(state)
-    else:
-        generator.set_state(state)
-
-
-def _comparable(state: Any) -> Any:
-    if type(state) is torch.Tensor:
-        state = state.numpy()
-    if type(state) is np.ndarray:
-        return state.tobytes()
-    if isinstance(state, dict):
-        return [_comparable(x) for x in state.values()]
-    return [_comparable(x) for x in state] if isinstance(state, tuple) and len(state) < LONGEST else state
-
-
-class States:
-    """The states that some generators have when this object is made."""
-
-    def __init__(self, generators: Sequence[Any]) -> None:
-        self._states = [(g, _get_state(g)) for g in generators if g is not torch]
-        self.values = [_comparable(state) for _, state in self._states]
-
-    def have_changed(self) -> bool:
-        """Reports whether a generator has drawn, or was seeded."""
-        return any(_comparable(_get_state(g)) != value for (g, _), value in zip(self._states, self.values))
-
-    def restore(self) -> None:
-        """Gives the generators these states again."""
-        for generator, state in self._states:
-            _set_state(generator, state)
-
-
-def global_states(of_torch: Sequence[Any] = GLOBAL[:1]) -> States:
-    """Returns the states of the global generators of Python, numpy and torch's devices."""
-    return States([*of_torch, *GLOBAL[1:]])
-
-
 def has_drawn_since_seeding() -> bool:
     """Reports whether a global generator of the CPU has drawn since `seed_all`, and repeats that call."""
-    states = global_states()
+    states = global_states([torch.default_generator])
     seed_all(torch.initial_seed())
     return states.have_changed()
 

@@ -9,13 +9,14 @@ from typing import Any, Callable, Iterator, Optional, Sequence
 
 import torch
 
+from .._base.generators import States, global_states
 from .._base.inner_tensors import inner_tensors
 from .._base.reach import Reach
 from .._checks.checksums import checksum_of, checksum_of_whole
 from ..seeds import generators, seed_all, seed_of
 from . import reader, results
 from .autocast import AutocastWatch
-from .draws import OwnGenerators, States, global_states
+from .draws import OwnGenerators
 from .effects import CODE, Appended, Snapshot, append, forward_hook_of_script, name_of
 from .inputs import checksum_of_batch, checksums_of_copies, checksums_of_modules, own_weights
 from .other_threads import thread_of_script
@@ -102,7 +103,7 @@ class Work:
         """Reads batch 0, and returns a digest of the weights and the data."""
         evaluation = self._evaluation
         seed_all(seed_of("evaluated order", self._seed))
-        seeded = global_states()
+        seeded = global_states([torch.default_generator])
         batches = itertools.islice(self._loader.batch_sampler, evaluation.limit)
         order = [batch.tolist() if torch.is_tensor(batch) else list(batch) for batch in batches]
         self._check_draws(seeded.have_changed(), own=False)

@@ -7,10 +7,11 @@ import contextlib
 import pickle
 import random
 import sys
-from typing import Any, Collection, ContextManager, Iterator, Mapping, Sequence
+from typing import Any, Collection, ContextManager, Iterator, Mapping
 
 import numpy as np
 
+from .._base import generators
 from .._base.attributes import replacing
 from .._base.seed_of import seed_of
 
@@ -19,7 +20,7 @@ def _active_generators() -> list[Any]:
     """Returns torch's generators of the CPU and of the accelerators, without initializing CUDA."""
     if not (torch := sys.modules.get("torch")):
         return []
-    from ..seeds import generators
+    from .. import seeds
 
     devices = [
         torch.device(kind, index)
@@ -28,15 +29,7 @@ def _active_generators() -> list[Any]:
     ]
     if hasattr(torch, "mps") and torch.backends.mps.is_available():
         devices.append(torch.device("mps"))
-    return generators(devices)
-
-
-def _states_of(active: list[Any]) -> list[tuple[Any, Any]]:
-    if not active:
-        return []
-    from ..seeds import states_of
-
-    return states_of(active)
+    return seeds.generators(devices)
 
 
 def _named_generators() -> dict[str, Any]:
@@ -75,24 +68,9 @@ def seed_devices(names: Collection[str], value: int) -> None:
 
 
 @contextlib.contextmanager
-def _restoring(active: list[Any]) -> Iterator[None]:
-    """Restores the given generators of torch, and those of numpy and `random`, after the block."""
-    of_python = random.getstate()
-    of_numpy = np.random.get_state()
-    of_torch = _states_of(active)
-    try:
-        yield
-    finally:
-        random.setstate(of_python)
-        np.random.set_state(of_numpy)
-        for generator, state in of_torch:
-            generator.set_state(state)
-
-
-@contextlib.contextmanager
 def restored() -> Iterator[None]:
     """Gives the script its global generators back after the block."""
-    with _restoring(_active_generators()), contextlib.ExitStack() as stack:
+    with generators.restored(_active_generators()), contextlib.ExitStack() as stack:
         if torch := sys.modules.get("torch"):
             # A device that was not in use before the block starts from the script's seed.
             stack.callback(torch.manual_seed, torch.initial_seed())
@@ -107,24 +85,14 @@ def of_client(job_seed: int, number: int) -> ContextManager[None]:
     return seeded(seed_of("client", job_seed, number))
 
 
-@contextlib.contextmanager
-def seeded(value: int) -> Iterator[None]:
+def seeded(value: int) -> ContextManager[None]:
     """Seeds the global generators for the block, and restores them after it."""
-    active = _active_generators()  # The first client has initialized the devices that make_client uses.
-    with _restoring(active):
-        _seed(value, active)
-        yield
+    # The first client has initialized the devices that make_client uses.
+    return generators.seeded(value, _active_generators())
 
 
 def seed(value: int) -> None:
     """Seeds the global generators as a `TorchClient` does before it trains."""
     # For each kind of device that is not in use yet, torch would format the whole stack, which takes a millisecond.
     with replacing(sys, tracebacklimit=0):
-        _seed(value, [sys.modules["torch"]] if "torch" in sys.modules else [])
-
-
-def _seed(value: int, of_torch: Sequence[Any]) -> None:
-    for generator in of_torch:
-        generator.manual_seed(value)
-    np.random.seed(value % 2**32)
-    random.seed(value)
+        generators.seed_global(value, [sys.modules["torch"]] if "torch" in sys.modules else [])

@@ -9,11 +9,10 @@ from typing import Any, Iterator, Optional, Sequence
 
 import numpy as np
 
+from .._base.generators import TWISTER_WORDS, set_twister
 from .._base.seed_of import seed_of
 from .._checks.federated.replaced_seeds import SeedWatch
 from . import library_seeds, random_states
-
-TWISTER_WORDS = 624  # the state of a Mersenne Twister
 
 
 class SecretSeed(int):
@@ -89,9 +88,5 @@ def _seed_torch(torch: Any, key: bytes, own: Sequence[Any]) -> list[Any]:
     for index, generator in enumerate(generators):
         purpose = f"torch {getattr(generator, 'device', index)}"
         generator.manual_seed(int.from_bytes(_derived(key, purpose, 8), "little") >> 1)
-    # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 64-bit words follow a header of 24 bytes.
-    state = torch.get_rng_state()
-    words = np.frombuffer(_derived(key, "state", 4 * TWISTER_WORDS), np.uint32)
-    state.numpy()[24 : 24 + 8 * TWISTER_WORDS].view(np.uint64)[:] = words
-    torch.set_rng_state(state)
+    set_twister(torch.default_generator, np.frombuffer(_derived(key, "state", 4 * TWISTER_WORDS), np.uint32))
     return generators

@@ -7,12 +7,11 @@ from typing import Any, Optional
 
 import numpy as np
 
+from .._base.generators import TWISTER_WORDS, set_twister
 from .._base.imports import after_import
 from .._base.seed_of import seed_of
 
 SECRET_BITS = 128
-TWISTER_WORDS = 624
-TWISTER_AT = 24  # the offset of these words, of 64 bits each, in the state of torch's CPU generator
 
 
 class Generators:
@@ -38,11 +37,7 @@ class Generators:
         torch.manual_seed(seed_of("torch", self._value) % 2**63)
         if self._value < 2**64:
             return
-        # The CPU's generator takes only 32 bits of a seed, which could be searched.
-        state = torch.get_rng_state()
-        words = state.numpy()[TWISTER_AT : TWISTER_AT + 8 * TWISTER_WORDS].view(np.uint64)
-        words[:] = np.random.SeedSequence(self._value).generate_state(TWISTER_WORDS)
-        torch.set_rng_state(state)
+        set_twister(torch.default_generator, np.random.SeedSequence(self._value).generate_state(TWISTER_WORDS))
         if torch.cuda.device_count() > 1:  # Equal noise on two GPUs could be subtracted.
             torch.cuda.init()
             for index, generator in enumerate(torch.cuda.default_generators):

@@ -5,17 +5,16 @@ The worker process knows the rule. It asks for one derivative after the other, a
 
 import contextlib
 import functools
-import random
 from typing import AbstractSet, Any, Callable, ContextManager, Optional, Sequence, SupportsFloat
 
-import numpy as np
 import torch
 
 from .._base.collectives import lend
+from .._base.generators import global_states
 from .._base.probing import probing
 from ..errors import Invalid
 from ..model import real, zero_gradient
-from ..seeds import states_of
+from ..seeds import readable
 from ..session import Views
 from ..site import Alone
 from .member import Member
@@ -33,22 +32,6 @@ def refusal(rule: str) -> Invalid:
         "    def closure(): opt.zero_grad(); loss = loss_fn(model(x), y); loss.backward(); return loss\n"
         "    opt.step(closure)"
     )
-
-
-class RandomState:
-    """The state of the random number generators of torch, numpy and Python at one moment."""
-
-    def __init__(self, generators: Sequence[torch.Generator]) -> None:
-        self._torch = states_of(generators)
-        self._numpy = np.random.get_state()
-        self._python = random.getstate()
-
-    def restore(self) -> None:
-        """Makes the generators draw the same numbers again."""
-        for generator, state in self._torch:
-            generator.set_state(state)
-        np.random.set_state(self._numpy)
-        random.setstate(self._python)
 
 
 class FullPass:
@@ -131,7 +114,7 @@ class Closure:
         self._function = function
         self._full = full
         self._full_pass = full_pass
-        self._random = RandomState(generators)
+        self._random = global_states(readable(generators))
         self.unused: list[int] = []  # the indexes of the tensors without any derivative in the last derivation
         self._forget()
 

@@ -3,14 +3,13 @@
 import copy
 import hashlib
 import itertools
-import random
 from typing import Any, Iterator
 
-import numpy as np
 import torch
 
+from .._base.generators import seeded
 from ..errors import Invalid, TributaryError
-from ..seeds import seed_all, seed_of
+from ..seeds import seed_of
 
 COMPARED = 64  # batches at the start of the first epoch, by which samplers are compared
 LOADER_OPTIONS = ("collate_fn", "num_workers", "pin_memory", "worker_init_fn", "multiprocessing_context", "timeout")
@@ -125,17 +124,11 @@ class Orders:
 
     def _draw(self, sampler: Any, epoch: int, length: int) -> list:
         """Lists an epoch of the sampler, with random numbers of its own."""
-        states = random.getstate(), np.random.get_state(), torch.get_rng_state()
-        seed_all(seed_of("sampler", self._seed, epoch))
-        try:
+        with seeded(seed_of("sampler", self._seed, epoch), [torch.default_generator]):
             for part in (*samplers_in(sampler), self._dataset):
                 if hasattr(part, "set_epoch"):
                     part.set_epoch(epoch)
             order = [_as_list(batch) for batch in itertools.islice(sampler, length)]
-        finally:
-            random.setstate(states[0])
-            np.random.set_state(states[1])
-            torch.set_rng_state(states[2])
         if not order:
             raise Invalid(
                 f"the sampler of the training data yields no batch in epoch {epoch}: "

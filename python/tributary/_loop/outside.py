@@ -1,14 +1,13 @@
 """Keeps the random numbers of the code after a loop equal in all processes, whichever ranks they have served."""
 
-import random
 import threading
 import weakref
 from typing import Any, Iterable, Optional
 
-import numpy as np
 import torch
 
 from .._base import run_seed
+from .._base.generators import States, global_states
 from .due import Due
 
 
@@ -19,7 +18,8 @@ class OutsideGenerators(threading.local):
     """
 
     def __init__(self) -> None:
-        self._states: Optional[tuple] = None
+        self._states: Optional[States] = None
+        self._given: set = set()
         self._jobs: list[weakref.ref] = []  # that share the loop
 
     def keep(self, due: Due, generators: Iterable[Any] = (torch.default_generator,)) -> None:
@@ -27,8 +27,7 @@ class OutsideGenerators(threading.local):
         if any(job() is due for job in self._jobs):
             return
         if not self._is_training():
-            of_torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
-            self._states = random.getstate(), np.random.get_state(), of_torch, set(run_seed.given)
+            self._states, self._given = global_states(generators), set(run_seed.given)
             self._jobs = []
         self._jobs.append(weakref.ref(due))
 
@@ -39,12 +38,8 @@ class OutsideGenerators(threading.local):
         """Is called when a job has ended, and again after the last iteration of its loop."""
         if self._states is None or self._is_training() or not any(job() is due for job in self._jobs):
             return
-        of_python, of_numpy, of_torch, given = self._states
-        random.setstate(of_python)
-        np.random.set_state(of_numpy)
-        for generator, state in of_torch:
-            generator.set_state(state)
-        run_seed.given.update(given)
+        self._states.restore()
+        run_seed.given.update(self._given)
 
 
 outside = OutsideGenerators()

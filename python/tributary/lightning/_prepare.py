@@ -6,13 +6,11 @@ attribute, variable or random generator. Each machine makes its own call, unless
 
 import inspect
 import os
-import pickle
-import random
 from typing import Any, Callable
 
-import numpy as np
 import torch
 
+from .._base.generators import global_states
 from .._base.guard import guarded
 from .._base.inspection import attributes_of
 from .._base.script_files import is_library
@@ -58,11 +56,8 @@ def _watch(trainer: Any, owners: list) -> Callable[[], bool]:
 
 def _unwatched(module: torch.nn.Module) -> list:
     """Returns the state that a snapshot lacks."""
-    generators = [torch.get_rng_state(), *(torch.cuda.get_rng_state_all() if torch.cuda.is_initialized() else ())]
     return [
-        [state.numpy().tobytes() for state in generators],
-        pickle.dumps(np.random.get_state()),
-        random.getstate(),
+        global_states([torch.default_generator, *torch.cuda.default_generators]).values,
         [p._version for p in module.parameters()],
         dict(os.environ),
         os.getcwd(),

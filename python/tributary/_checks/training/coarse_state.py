@@ -4,13 +4,12 @@ A state that only names the present file is an example. A restart within that fi
 """
 
 import dataclasses
-import random
 import zlib
 from typing import Any, Optional
 
-import numpy as np
 import torch
 
+from ..._base.generators import States, global_states
 from ..._base.guard import guarded
 from ..._base.pipelines import has_shuffle_buffer, is_pipeline
 from ..._loop.description import JobDescription
@@ -48,7 +47,7 @@ class CoarseState(Check):
         self._streams: dict[int, _Stream] = {}
         self._generators: list[Any] = []
         self._fetching: Optional[_Stream] = None  # the stream whose next batch is compared
-        self._draws: Optional[list] = None  # the generators' states before that batch
+        self._draws: Optional[States] = None  # the generators' states before that batch
 
     def placed(self, devices: set[torch.device]) -> None:
         self._generators = [g for g in generators(devices) if hasattr(g, "get_state")]
@@ -65,7 +64,7 @@ class CoarseState(Check):
         stream = self._streams[self._due.rank]
         if self._left and stream.state is not None and stream.other_step is None:
             self._fetching = stream
-            self._draws = None if stream.batch is None else self._generator_states()
+            self._draws = None if stream.batch is None else global_states(self._generators)
 
     def batch(self, batch: object, source: str) -> None:
         stream = self._fetching
@@ -77,7 +76,7 @@ class CoarseState(Check):
             stream.step = self._due.step
             return
         self._left = ENOUGH
-        if self._generator_states() == self._draws and checksum_of(batch) != stream.batch:
+        if self._draws is not None and not self._draws.have_changed() and checksum_of(batch) != stream.batch:
             stream.other_step = self._due.step
 
     @guarded
@@ -102,10 +101,6 @@ class CoarseState(Check):
             f"job {self._member.job!r}: the stream's state_dict() {finding}, so a restart or a stop could skip or "
             "repeat data: add the number of batches read to the state, and skip that many after load_state_dict()",
         )
-
-    def _generator_states(self) -> list:
-        of_torch = [g.get_state().numpy().tobytes() for g in self._generators]
-        return [random.getstate(), dump(np.random.get_state(legacy=False)), *of_torch]
 
 
 @guarded
