@@ -143,11 +143,11 @@ def with_trainer(net, divides, job=None, **options):
 
     class Watch(transformers.TrainerCallback):
         def on_evaluate(self, args, state, control, metrics, **_):
-            assert state.is_world_process_zero
             note_metrics(trainer, metrics)
 
         def on_save(self, args, state, control, **_):
-            note_metrics(trainer, {"saved": [digest(net.state_dict().values()), trainer.lr_scheduler.last_epoch]})
+            if state.is_world_process_zero:
+                note_metrics(trainer, {"saved": [digest(net.state_dict().values()), trainer.lr_scheduler.last_epoch]})
 
     trainer = tributary.hf.Trainer(net, arguments(), train_dataset=examples(0), eval_dataset={"a": examples(1), "b": examples(2)},
                                    compute_metrics=lambda p: {"all": digest([p.predictions, p.label_ids])}, callbacks=[Watch()],

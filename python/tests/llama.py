@@ -8,7 +8,6 @@ import sys
 import torch
 import transformers
 
-from tributary.batches import Batches
 from tributary.hf import Trainer
 
 STEPS, BATCH, ACCUMULATED, SEED = 12, 2, 2, 42
@@ -40,8 +39,9 @@ def arguments(folder, **changes):
 
 def in_job_order(steps, ranks):
     """The examples of a job's first steps, in the order of step, accumulated batch and rank."""
-    data, order = examples(), Batches(len(examples()), BATCH, SEED)
-    return [data[i] for batch in range(steps * ACCUMULATED * ranks) for i in order[batch]]
+    data, count = examples(), steps * ACCUMULATED * ranks * BATCH
+    orders = (torch.randperm(len(data), generator=torch.Generator().manual_seed(SEED + epoch)) for epoch in range(count // len(data) + 1))
+    return [data[i] for order in orders for i in order][:count]
 
 
 def plain_trainer(folder, data, ranks, **changes):

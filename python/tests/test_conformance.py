@@ -66,6 +66,8 @@ class Seeds(unittest.TestCase):
 
     def check(self, name, *failures, **fixed):
         """Returns the runs of a seed. `fixed` has the options that the test needs."""
+        if any(isinstance(failure, Failure) for failure in failures) and name.startswith("hf"):
+            fixed = {"disks": "shared", **fixed}
         runs = dict(make_runs(self.runner, self.folder(), name, failures, **fixed))
         for label, differences in unaccepted(runs).items():
             self.fail("\n".join([f"{name} {label} {runs[label].failure}", *map(str, differences), runs[label].log]))
@@ -80,9 +82,8 @@ class Seeds(unittest.TestCase):
     def test_trainer_loses_its_leader_in_an_evaluation(self):
         """The second failure is in the last evaluation, and the best weights are earlier ones."""
         runs = self.check("hf:211", Failure("stay away", "on_evaluate", 2, True), Failure("stay away", "on_evaluate", 6, True),
-                          eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, steer_in="on_evaluate", misled=True,
+                          eval="epoch", best=True, limit=1, accumulate=3, subclass="penalty", steer=True, steer_in="on_evaluate",
                           stateful=True, prelude=CLAIMS_ONLY_TO_LEAD)
-        self.assertNotIn("on_evaluate changes", runs["undisturbed"].log)
         self.assertNotIn("does not run", runs["undisturbed"].log)
 
     def test_trainer_stops_despite_sigterm_and_the_stop_command(self):
@@ -106,19 +107,18 @@ class Seeds(unittest.TestCase):
     def test_trainer_steers_by_saves_and_logs(self):
         for event in "on_save", "on_log":
             with self.subTest(event):
-                runs = self.check("hf:211", steer=True, steer_in=event, data="ordered", log="steps", log_every=1, best=False, save="best",
-                                  accumulate=1, batches=3, eval="steps", every=2, ask="should_evaluate", ask_in="on_log", ask_at=3)
-                self.assertNotIn(" changes ", runs["undisturbed"].log)
+                self.check("hf:211", steer=True, steer_in=event, data="ordered", log="steps", log_every=1, best=False, save="best",
+                           accumulate=1, batches=3, eval="steps", every=2, ask="should_evaluate", ask_in="on_log", ask_at=3)
 
-    def test_trainer_warns_of_callbacks_that_steer_one_process(self):
-        for name, fixed, text in (("on_save", {"everywhere": False}, "Steering.on_save changes "),
-                                  ("on_log", {"everywhere": False}, "Steering.on_log changes "),
-                                  ("on_save", {"ask": "should_save", "ask_in": "on_evaluate"}, "Recorder.on_evaluate changes control.should_save")):
-            with self.subTest(text):
-                options = draw.configuration("hf:211", steer=True, steer_in=name, log="steps", eval="steps", every=2, ask_at=2, best=False,
-                                             save="epoch", accumulate=1, **fixed)
-                log = self.runner.job(self.folder() / "run", options).log
-                self.assertEqual(log.count(text), 1, log)
+    def test_trainer_loses_the_disk_with_its_best_checkpoint(self):
+        """The other process has changed the model's loss by itself, and lacks the scores that only the leader has noted."""
+        runs = self.check("hf:211", Failure("stay away", "on_step_begin", 7, True), Failure("stay away", "on_save", 6, True), disks="local",
+                          eval="steps", every=2, save="steps", best=True, limit=2, log="steps", log_every=1, accumulate=1, max_steps=8,
+                          patience=0, ask=None, steer=True, steer_in="on_evaluate", steer_by="model", count_in="on_step_begin",
+                          guarded=True, distinct=True, data="same", loss="ignores")
+        for run in runs.values():
+            self.assertLess(run.files["out/trainer_state.json"]["best_global_step"], 6)
+            self.assertEqual(len(run.files["out/scores.pt"]["scores"]), 4 + run.options["eval_on_start"])
 
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""

@@ -506,7 +506,7 @@ class Trainer(SameBits, Forked):
 
         unasked, asked = (self.fork(2, functools.partial(script, divides)) for divides in (None, True))
         self.assertEqual(metrics_in(asked), metrics_in(unasked))
-        self.assertEqual(len({pid for _, pid, _ in lines(unasked / "batches")}), 1)
+        self.assertEqual(len({pid for _, pid, _ in lines(unasked / "batches")}), 2)
         self.assert_divided(asked)
 
     @long

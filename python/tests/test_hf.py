@@ -102,17 +102,17 @@ class HuggingFace(unittest.TestCase):
     def test_checkpoint_of_plain_trainer(self):
         for optim in "adamw_torch", "adafactor":
             with self.subTest(optim):
-                plain = self.plain(llama.in_job_order(6, 2) * 2, optim=optim)  # the new job reads the data from their beginning
+                plain = self.plain(optim=optim)
                 with self.assertRaises(MemoryError):
-                    first = self.trainer({"optim": optim}, job=optim, callbacks=self.crash_at(9))
+                    first = self.trainer({"optim": optim, "save_only_model": True}, job=optim, callbacks=self.crash_at(9))
                     first.train(resume_from_checkpoint=str(self.dir / "plain" / "checkpoint-6"))
-                resumed = self.trainer({"optim": optim}, job=optim)
+                resumed = self.trainer({"optim": optim, "save_only_model": True}, job=optim)
                 self.assertEqual(resumed.train().global_step, llama.STEPS)
                 self.assertLess(distance(resumed.model, plain.model), 1e-5)
 
     def test_optimizer_that_the_servers_lack(self):
         own = {"optimizer_cls_and_kwargs": (GlobalScale, {"lr": 0.05})}  # Its state is in its parameter group.
-        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(6, 2) * 2, 2)
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(llama.STEPS, 2), 2)
         plain.optimizer_cls_and_kwargs = own["optimizer_cls_and_kwargs"]
         plain.train()
         with self.assertRaises(MemoryError):
@@ -126,7 +126,7 @@ class HuggingFace(unittest.TestCase):
     def test_checkpoint_in_a_process_that_has_not_made_the_job(self):
         """The servers get the state of an optimizer in the workers only with the job's first step."""
         own = {"optimizer_cls_and_kwargs": (GlobalScale, {"lr": 0.05})}
-        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(6, 2) * 2, 2)
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(llama.STEPS, 2), 2)
         plain.optimizer_cls_and_kwargs = own["optimizer_cls_and_kwargs"]
         plain.train()
         checkpoint = str(self.dir / "plain" / "checkpoint-6")
@@ -186,10 +186,70 @@ class HuggingFace(unittest.TestCase):
                 self.trainer({"max_steps": 4}, job=job, callbacks=callbacks, job_options=options).train()
             self.assertEqual(sent.called, not callbacks)
 
-    def test_an_uneven_epoch_gets_a_warning(self):
-        with self.assertLogs("tributary") as logs:
-            self.trainer({"max_steps": -1, "num_train_epochs": 1, "save_strategy": "no"}, llama.examples()[:10], job="uneven").train()
-        self.assertIn("an epoch takes 16 of a data set of 10", logs.output[0])
+    def read_by(self, job, data, checkpoint=None, **changes):
+        """Returns the numbers of the examples in each batch of a job's two ranks."""
+        def collate(batch):
+            batches.append([x["input_ids"].tolist()[0] for x in batch])
+            return llama.collate(batch)
+
+        batches = []
+        trainer = self.trainer({"max_steps": -1, "num_train_epochs": 2, "save_steps": 1, "save_total_limit": None, **changes}, data,
+                               job=f"{self.job[:20]}{job}", data_collator=collate)
+        trainer.args.output_dir = str(self.dir / job)
+        trainer.train(checkpoint and str(self.dir / checkpoint))
+        return batches
+
+    def test_epochs_and_checkpoints_have_the_examples_of_ddp(self):
+        from accelerate.data_loader import BatchSamplerShard
+
+        class Stream(torch.utils.data.IterableDataset):
+            def __iter__(self):
+                return iter(data)
+
+            def __len__(self):
+                return len(data)
+
+        def of_ddp(order):
+            shards = [list(BatchSamplerShard(torch.utils.data.BatchSampler(order, llama.BATCH, False), 2, rank)) for rank in (0, 1)]
+            return [batch for k in (0, 2) for shard in shards for batch in shard[k:k + 2]]
+
+        data = llama.examples()[:9]
+        first, second = (of_ddp(torch.randperm(9, generator=torch.Generator().manual_seed(llama.SEED + e)).tolist()) for e in (0, 1))
+        self.assertEqual(self.read_by("a", data), first + second)
+        self.assertEqual(self.read_by("b", data, "a/checkpoint-1"), first[4:] + second)
+        self.assertEqual(self.read_by("c", data, "a/checkpoint-3", ignore_data_skip=True), second[:4])
+        epoch = [[0, 1], [4, 5], [2, 3], [6, 7], [8, 8], [8, 8]]
+        self.assertEqual(self.read_by("d", Stream()), epoch * 2)
+        self.assertEqual(self.read_by("e", Stream(), "d/checkpoint-3"), epoch[4:])
+
+    def test_a_job_of_an_earlier_release_keeps_its_order(self):
+        def describe(*args, own=tributary.hf._trainer.job_queries.describe):
+            return own(*args)._replace(seed=None)
+
+        data, order = llama.examples(), Batches(64, llama.BATCH, llama.SEED)
+        with self.assertRaises(MemoryError):
+            self.trainer(callbacks=self.crash_at(0)).train()
+        with mock.patch("tributary._launch.job_queries.describe", describe):
+            stored = self.trainer()
+            stored.train()
+        plain = self.plain([data[i] for batch in range(llama.STEPS * llama.ACCUMULATED * 2) for i in order[batch]])
+        self.assertLess(distance(stored.model, plain.model), 1e-5)
+
+    def test_an_incomplete_checkpoint_displaces_no_other(self):
+        class Loses(transformers.TrainerCallback):
+            def on_step_end(self, args, state, control, optimizer, **_):
+                if state.global_step == 2:
+                    optimizer.session.slot = mock.Mock(side_effect=tributary.TributaryError("it is gone"))
+
+        for steps in 2, 3:
+            with self.assertRaisesRegex(tributary.Refused, "it is gone: set save_only_model=True"):
+                self.trainer({"max_steps": steps, "save_steps": 1, "save_total_limit": 1}, job=f"incomplete-{steps}", callbacks=[Loses()]).train()
+            self.assertEqual([path.parent.name for path in self.dir.glob("job/*/optimizer.pt")], ["checkpoint-1"])
+            shutil.rmtree(self.dir / "job")
+        with self.assertRaisesRegex(tributary.Refused, "other shapes"):
+            self.trainer({"optim": "adafactor"}, callbacks=self.crash_at(0)).train()
+        self.trainer({"optim": "adafactor", "max_steps": 1}, job="advised-rule", job_options={"rule": "external"}).train()
+        self.assertTrue(torch.load(self.dir / "job/checkpoint-1/optimizer.pt")["state"])
 
     def test_subclass_with_a_sampler_and_a_loss(self):
         class Sampler:
@@ -287,8 +347,8 @@ class HuggingFace(unittest.TestCase):
         self.assertTrue((self.dir / "job" / "checkpoint-6" / "trainer_state.json").exists())
 
     def test_logs_that_are_rarer_than_the_rows_in_the_notes(self):
-        changes = {"max_steps": 19, "logging_steps": 18, "save_strategy": "no"}
-        plain = self.plain(llama.in_job_order(19, 2), **changes)
+        changes = {"max_steps": 18, "logging_steps": 18, "save_strategy": "no"}
+        plain = self.plain(llama.in_job_order(18, 2), **changes)
         for job, options in ("overlapped", {"settings": {"chunk": 256}}), ("in-workers", {"rule": "external"}):
             with self.assertRaises(MemoryError):
                 self.trainer(changes, job=job, job_options=options, callbacks=self.crash_at(17)).train()
@@ -386,13 +446,21 @@ class HuggingFace(unittest.TestCase):
             def compute_loss(self, model, inputs, num_items_in_batch=None):
                 return model(**inputs).loss
 
-        for job, cls, accepts, warns in ("uses", Trainer, True, False), ("ignores", Ignores, True, True), ("advised", Ignores, False, False):
+        def gradient(cls, job, compiles=False):
+            """Returns the update of SGD. Each rank's only batch is the same in all jobs."""
             model = llama.llama()
-            model.accepts_loss_kwargs = accepts
-            with self.subTest(job), mock.patch("tributary.hf._subclasses.log") as log:
-                cls(model, llama.arguments(self.dir / job, max_steps=1, save_strategy="no"), train_dataset=llama.examples(), data_collator=llama.collate,
-                    job=job, ranks=2).train()
-                self.assertEqual(log.warning.call_count, warns)
+            if compiles:
+                model.lm_head.compile(backend="eager")
+            args = llama.arguments(self.dir / job, max_steps=1, save_strategy="no", gradient_accumulation_steps=1, optim="sgd",
+                                   learning_rate=1.0, warmup_steps=0, weight_decay=0.0, max_grad_norm=0.0)
+            cls(model, args, train_dataset=llama.examples(), data_collator=llama.collate, job=job, ranks=2).train()
+            return llama.llama().lm_head.weight - model.lm_head.weight
+
+        twin, data = llama.llama(), llama.in_job_order(1, 2)
+        for batch in data[:2], data[2:4]:
+            (twin(**llama.collate(batch)).loss / 2).backward()
+        for compiles in False, True:
+            torch.testing.assert_close(gradient(Ignores, f"ignores-{compiles:d}", compiles), twin.lm_head.weight.grad)
 
     def test_diloco_of_one_rank_is_plain_training(self):
         plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(llama.STEPS, 1), 1)
@@ -434,12 +502,9 @@ class HuggingFace(unittest.TestCase):
         leader.train()
         with mock.patch("tributary._launch.last_leader.claim_folder", return_value=False):
             other.train()
-            with self.assertLogs("tributary", "WARNING") as logs:
-                elsewhere.train()
+            self.assertRaisesRegex(tributary.Invalid, "would keep the last weights", elsewhere.train)
         self.assertEqual(other.state.best_model_checkpoint, str(self.dir / "shared" / "checkpoint-2"))
         self.assertEqual(distance(other.model, leader.model), 0)
-        self.assertGreater(distance(elsewhere.model, leader.model), 0)
-        self.assertIn("keeps the last weights", logs.output[-1])
 
     def best_first(self, **changes):
         """Returns a trainer for which the highest loss counts as the best, so that the best model is not the last."""
@@ -457,7 +522,7 @@ class HuggingFace(unittest.TestCase):
                     self.best_first().train()
         self.assertEqual(self.best_first(load_best_model_at_end=False).train().global_step, 2)
 
-    def test_a_process_warns_and_returns_if_no_successor_comes(self):
+    def test_a_process_gets_no_last_weights_if_no_successor_comes(self):
         from tributary.hf._best import BestCheckpoint
 
         self.best_first().train()
@@ -465,32 +530,35 @@ class HuggingFace(unittest.TestCase):
         lost.hold(keeps_result=False)
         lost.release()
         with mock.patch("tributary._launch.last_leader.claim_folder", return_value=False), mock.patch("tributary._frameworks.outcome.PATIENCE", 0):
-            with self.assertLogs("tributary") as logs:
+            with self.assertRaisesRegex(tributary.Invalid, "no leader has told this process") as raised:
                 self.best_first().train()
-        self.assertIn("no successor has come", logs.output[-1])
-        self.assertNotIn("output_dir", "".join(logs.output))
+        self.assertNotIsInstance(raised.exception, tributary.Refused)  # That would end the launcher's other processes.
 
-    def test_callbacks_that_steer_the_training(self):
+    def test_a_restart_keeps_what_callbacks_remember_and_assign(self):
         class Steers(transformers.TrainerCallback):
-            def on_evaluate(self, args, state, control, model, **_):
-                model.penalty = state.global_step
+            def __init__(self):
+                self.shared, self.file, self.batches = {"steps": 0}, object(), 0
 
-        class Looks(transformers.TrainerCallback):
-            def on_evaluate(self, args, state, control, model, **_):
-                self.seen = model.train()
+            def on_train_begin(self, *_, **__):
+                self.own = id(self)
 
-        def warnings(*callbacks):
-            arguments = {"max_steps": 3, "eval_strategy": "steps", "eval_steps": 1, "save_strategy": "no"}
-            with self.assertLogs("tributary") as logs, contextlib.suppress(MemoryError):
-                self.trainer(arguments, eval_dataset=llama.examples()[:4], callbacks=list(callbacks)).train()
-            return "".join(logs.output)
+            def on_substep_end(self, *_, **__):
+                self.batches += 1
 
-        named = re.findall(r"(\w+)\.on_evaluate changes (\S+), .* in_every_process", warnings(Steers(), Looks(), *self.crash_at(2)))
-        self.assertEqual(named, [("Steers", "model.penalty")])
-        Steers.in_every_process = True
-        advised = warnings(Steers())
-        self.assertNotIn("on_evaluate changes", advised)
-        self.assertIn("continues at step 2 without the state of Steers", advised)
+            def on_optimizer_step(self, *_, model, **__):
+                self.shared["steps"] += model.lm_head.weight.grad is not None
+
+            def on_evaluate(self, *_, model, **__):
+                model.penalty = getattr(model, "penalty", 1) / 2
+
+        arguments = {"max_steps": 3, "eval_strategy": "steps", "eval_steps": 1, "save_strategy": "no"}
+        with self.assertRaises(MemoryError):
+            self.trainer(arguments, eval_dataset=llama.examples()[:4], callbacks=[Steers(), *self.crash_at(2)]).train()
+        steers = Steers()
+        shared = steers.shared
+        trainer = self.trainer(arguments, eval_dataset=llama.examples()[:4], callbacks=[steers])
+        trainer.train()
+        self.assertEqual((trainer.model.penalty, steers.batches, shared, steers.own), (1 / 8, 3, {"steps": 3}, id(steers)))
 
     def test_overrides_that_do_not_run(self):
         from tributary.hf._subclasses import skipped_methods
@@ -505,13 +573,13 @@ class HuggingFace(unittest.TestCase):
         self.assertEqual(overriding(transformers.Trainer, "set_initial_training_values", log=lambda t: t.set_initial_training_values()), [])
 
     def test_the_checkpoint_of_another_run_is_not_the_best(self):
-        from tributary.hf._state import KeptState
+        from tributary.hf._best import BestFiles
 
         trainer = self.trainer()
         trainer.state = transformers.TrainerState(global_step=2, best_global_step=2, best_metric=0.5, best_model_checkpoint=str(self.dir))
         trainer.state.save_to_json(self.dir / "trainer_state.json")
         for trainer.state.best_metric, found in (0.5, str(self.dir)), (0.25, None):
-            KeptState(trainer, None, "").find_best()
+            BestFiles(trainer, mock.Mock(**{"restore.return_value": False})).find()
             self.assertEqual(trainer.state.best_model_checkpoint, found)
 
     def test_each_process_takes_one_gpu(self):

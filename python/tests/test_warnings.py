@@ -8,8 +8,6 @@ import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
 PACKAGE = HERE.parent / "tributary"
-# What the adapters of trainers do otherwise than DDP is listed in conformance/accepted.py.
-ELSEWHERE = ("hf",)
 WARNS = re.compile(r"(.*\.)?(log\.warning|_?warn(\.about|\.in_launch)?|_once(\.about)?)")
 
 
@@ -23,7 +21,7 @@ def functions_that_warn(node, name=""):
 
 def in_source():
     files = (path.relative_to(PACKAGE) for path in sorted(PACKAGE.rglob("*.py")))
-    return collections.Counter(f"{file.as_posix()}:{name}" for file in files if file.parts[0] not in ELSEWHERE
+    return collections.Counter(f"{file.as_posix()}:{name}" for file in files
                                for name in functions_that_warn(ast.parse((PACKAGE / file).read_text(encoding="utf-8"))))
 
 

@@ -3,6 +3,7 @@
 Add a row only if a warning reports the difference, or if it cannot change a model, a decision to stop or a saved result.
 """
 
+import math
 import textwrap
 from typing import Callable, NamedTuple
 
@@ -51,31 +52,7 @@ def whole_validation(d, run):
 
 
 def late_resets(d, run):
-    return d.field in (("has_grad",), ("last_batch",)) or d.field[:2] == ("stateful_callbacks", "TrainerControl")
-
-
-def leader_evaluates(d, run):
-    if d.place == "on_prediction_step":
-        return bool(run.failure) or (d.role, d.kind) in (("leader", "adds"), ("other", "lacks"))
-    if d.field == ("training",):  # Each training step sets the mode again.
-        return d.role == "other" or d.role == "survivor" and d.place in ("on_epoch_begin", "on_step_begin", "on_log")
-    return (d.role, d.kind) == ("other", "lacks") and d.place in ("on_evaluate", "on_save")
-
-
-def exact_losses(d, run):
-    is_unpadded = d.field[-1:] == ("eval_n",) and (d.want, d.got) == (12, 11)
-    return not run.failure and (is_unpadded or d.field[-1:] in (("eval_loss",), ("train_loss",)))
-
-
-def whole_steps(d, run):
-    c = run.options
-    is_uneven = c["data"] == "same" and c["batches"] % c["accumulate"]
-    is_longer = (d.kind, d.place) == ("adds", "on_substep_end") or (d.field, d.place) == (("sync",), "on_step_begin")
-    return not run.failure and is_uneven and (is_longer or d.field[-1:] == ("epoch",))
-
-
-def unclipped(d, run):
-    return not run.failure and not run.options["clip"] and d.field[-1:] == ("grad_norm",) and d.got is None
+    return d.field in (("has_grad",), ("last_batch",))
 
 
 def unpushed_figures(d, run):
@@ -96,6 +73,8 @@ def on_its_own_disk(d, run):
 
 
 def hooks_of_ranks(d, run):
+    if d.place in ("on_step_begin", "on_optimizer_step"):
+        return False
     return (d.role, d.kind) == ("survivor", "repeats") and d.place in BATCH_HOOKS
 
 
@@ -110,21 +89,8 @@ def _reads_validation(d, run):
     return d.role == "survivor" and is_in_step and d.field[:1] in (("metrics",), ("best",), ("stop",))
 
 
-def old_weights(d, run):
-    is_not_asked_yet = d.field == ("stop",) and not d.got  # The script asks to stop by its global_step.
-    is_old = d.field in (("weights",), ("rate",)) or is_not_asked_yet
-    return bool(run.failure) and is_old and d.place in ("on_optimizer_step", "on_train_batch_end")
-
-
 def restarted(d, run):
     return (d.role, d.kind) == ("restarted", "reads") and d.place != "result"
-
-
-def own_logs(d, run):
-    if d.role not in ("other", "survivor") or d.place in FINAL_HOOKS["hf"]:
-        return False
-    is_repeated_rate = d.role == "survivor" and d.field == ("rate",)
-    return is_repeated_rate or d.field[:1] in (("history",), ("best",), ("logs",)) or (d.kind, d.place) == ("lacks", "on_log")
 
 
 def late_stop(d, run):
@@ -135,8 +101,6 @@ def late_stop(d, run):
     if d.place in FINAL_HOOKS[run.options["framework"]]:
         return False
     is_last_step = d.step >= run.trace_of(True)[-1].step
-    if run.options["framework"] == "hf":
-        return is_last_step and d.kind == "adds" and d.place in (*BATCH_HOOKS, "on_epoch_begin")
     # A validation within the dropped step has the hooks and the step of the one that it has missed.
     is_dropped = run.trace_of(True)[-1].reads["stop"] and (d.kind == "reorders" or d.field in (("epoch",), ("rate",)))
     return is_last_step and (d.kind in ("adds", "lacks") or is_dropped) or d.field[:1] in (("best",), ("metrics",))
@@ -150,7 +114,7 @@ def repeated_step(d, run):
     if d.role != "survivor":
         return False
     if d.kind == "repeats":
-        return d.place in ("on_log", "on_save_checkpoint")
+        return d.place in ("on_log", "on_evaluate", "on_save", "on_save_checkpoint")
     if d.step > run.failure.step + 1:
         return False
     if run.options["framework"] == "hf":
@@ -165,10 +129,6 @@ def second_call(d, run):
     return (d.role, d.kind) == ("survivor", "repeats") and is_checkpoint
 
 
-def leaders_request(d, run):
-    return d.role != "run" and " changes control.should_" in run.log
-
-
 def later_launch(d, run):
     is_further_log = d.place in ("metrics.csv", "hparams.yaml") and "version_0" not in d.path
     return bool(run.failure) and (d.role, d.kind) == ("file", "adds") and is_further_log
@@ -178,30 +138,54 @@ def rolled_back(d, run):
     return bool(run.failure) and run.failure.how == "rollback" and (d.role, d.kind) == ("survivor", "repeats")
 
 
-def lost_optimizer_state(d, run):
-    if not run.failure or run.failure.how != "rollback" or "state_dict() is without optimizer state" not in run.log:
+def all_batches(d, run):
+    return d.place == "on_prediction_step" and (d.kind == "adds" or bool(run.failure))
+
+
+def padded_evaluation(d, run):
+    is_padded = not run.failure and run.options["held_out"] == 11 and not run.options["drop_last"]
+    return is_padded and (d.field[-1:] == ("eval_loss",) or d.field[-1:] == ("eval_n",) and (d.want, d.got) == (12, 11))
+
+
+def leaders_loss(d, run):
+    return d.role == "other" and d.field[-1:] == ("train_loss",)
+
+
+def doubled_loss(d, run):
+    is_doubled = d.field[-1:] == ("eval_loss",) and math.isclose(d.want or 0, 2 * (d.got or 0), rel_tol=2e-4)
+    return not run.failure and run.options["loss"] == "ignores" and is_doubled
+
+
+def late_on_an_empty_disk(d, run):
+    if not run.failure or run.options["disks"] != "local" or "another process of this launch has led to the end" not in run.log:
         return False
-    is_last = d.path.endswith(f"checkpoint-{run.trace_of(True)[-1].step}/optimizer.pt")
-    return is_last and "a callback ends the training" in run.log and d.kind == "reads" and d.got is None
+    is_refused = d.role == "run" and (d.kind == "status" or d.kind == "raises" and "no leader has told this process" in d.got)
+    return (d.role, d.place) == ("restarted", "result") or is_refused and "no leader has told this process" in run.log
+
+
+def on_another_disk(d, run):
+    if not run.failure or run.options["disks"] != "local" or d.role != "file":
+        return False
+    best = run.files.get("out/trainer_state.json", {}).get("best_model_checkpoint")
+    if d.path == "out/scores.pt":
+        return True
+    return d.kind in ("lacks", "adds") and d.path.startswith("out/checkpoint-") and not d.path.startswith(f"{best}/")
 
 
 ROWS = [
     Row("", further_entries,
         "A checkpoint has a few additional entries. It has the random state of only one process, because the job derives "
         "its seeds from the rank and the step."),
-    Row("", late_resets, "Gradients are cleared, and the trainer's flags are reset, later than under DDP."),
-    Row("", late_stop,
+    Row("lightning", late_resets, "Gradients are cleared, and the trainer's flags are reset, later than under DDP."),
+    Row("lightning", late_stop,
         "The other processes learn of an early stop only when they send their next gradient. They run the hooks of that "
         "step, and the job drops the gradient. With Lightning, they then end the epoch."),
     Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank, "
         "each time from the same state of the callbacks."),
-    Row("hf", old_weights,
-        "Until a process with several ranks has computed the last one, `on_optimizer_step` sees the weights and the "
-        "learning rate from before the update."),
     Row("", restarted,
         "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
-        "A new leader repeats the last step's logging and save, so `on_log` or `on_save_checkpoint` may run twice. With "
+        "A new leader repeats the last step's logging and save, so their hooks may run twice, from the same state. With "
         "Lightning it also repeats that step's batches. Their hooks, and after a rollback those that begin the "
         "step's epoch, see the step's result and make no update."),
     Row("lightning", second_call,
@@ -211,25 +195,17 @@ ROWS = [
         "After a rollback, every process runs the hooks of the repeated steps again."),
     Row("", killed_after_the_end,
         "If a process other than the leader is killed after the last step, it is not restarted, and the exit status is 1."),
-    Row("hf", leader_evaluates,
-        "Only the leader evaluates and saves. The other processes compute some of the evaluation's batches, and their "
-        "model may stay in training mode."),
-    Row("hf", own_logs,
-        "During the training, only the leader has the job's logs and its best metric. After a failure, hooks may read the "
-        "learning rate of a later step; the update uses the right one."),
-    Row("hf", exact_losses,
-        "`eval_loss` and the metrics cover each example once, and `train_loss` covers all ranks. DDP pads the evaluation "
-        "data, and may report one rank's `train_loss`."),
-    Row("hf", whole_steps,
-        "Every step has all of its batches. Under DDP, an epoch ends with a shorter step if the gradient accumulation does "
-        "not divide its length."),
-    Row("hf", unclipped, "The gradient's norm is logged only if the job clips gradients."),
-    Row("hf", leaders_request,
-        "A log, evaluation or save that only the leader requests, as in `on_evaluate`, does not reach callbacks with "
-        "`in_every_process` in the other processes. A warning names the callback that requests it."),
-    Row("hf", lost_optimizer_state,
-        "If a callback ends the training at the very step to which the job has just rolled back, that step's checkpoint may "
-        "lack the optimizer's state. A warning says so."),
+    Row("hf", all_batches, "`on_prediction_step` runs for every batch of an evaluation, and not only for those of its process."),
+    Row("hf", padded_evaluation, "`eval_loss` and the metrics cover each example once, where DDP pads the evaluation data."),
+    Row("hf", doubled_loss,
+        "If the loss takes `num_items_in_batch` and ignores it, transformers multiplies `eval_loss` by the number of "
+        "DDP's processes. A job reports the loss itself."),
+    Row("hf", late_on_an_empty_disk,
+        "A process that starts on an empty disk after the others have ended saves nothing, and has no history. With "
+        "`load_best_model_at_end` it raises an error."),
+    Row("hf", leaders_loss, "The other processes return the leader's `train_loss`, which is the one that is saved."),
+    Row("hf", on_another_disk,
+        "With local disks, a checkpoint other than the best, like a file of your own, stays on the machine that has written it."),
     Row("lightning", whole_validation,
         "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
     Row("lightning", unpushed_figures,

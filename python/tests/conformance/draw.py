@@ -43,7 +43,14 @@ OPTIONS = {
         "subclass": [None, "penalty", "logging", "seq2seq", None],
         "steer": [False, False, True],
         "steer_in": ["on_evaluate", "on_save", "on_log"],
-        "misled": [False, True],
+        "steer_by": ["exported", "attribute", "model"],
+        "count_in": [None, None, "on_step_begin", "on_substep_end", "on_optimizer_step", "on_step_end"],
+        "guarded": [False, True],
+        "distinct": [False, True, True],
+        "drop_last": [False, False, True],
+        "loss": ["mean", "mean", "tokens", "ignores"],
+        "held_out": [11, 12],
+        "disks": ["shared", "local"],
     },
     "lightning": {
         **COMMON,
@@ -105,6 +112,8 @@ def configuration(name, **fixed):
     c["framework"] = framework
     c["examples"] = 8 * c["batches"] - (r.choice([0, 1, 5]) if c["data"] == "same" else 0)
     c["curve"] = [round(r.random(), 3) for _ in range(40)]  # the metric by step, so that no decision depends on rounding
+    if framework == "hf":
+        c["examples"] = 8 * c["batches"] + random.Random(f"{name} examples").choice([0, 1, 5]) * (1 if c["drop_last"] else -1)
     # Transformers refuses the other combinations.
     if framework == "hf" and c["eval"] == "no":
         c.update(best=False, patience=0, eval_on_start=False, save=c["save"].replace("best", "no"))

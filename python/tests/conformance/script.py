@@ -71,21 +71,35 @@ def loss_of(x):
 def hf():
     import transformers
 
-    class Steering(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
-        """Changes the loss after each evaluation, save or log, in the way that the manual advises."""
+    class Steering(transformers.TrainerCallback):
+        """Changes the loss after each evaluation, save or log, and by the calls of a further event."""
 
-        in_every_process = c.get("everywhere", True)
-
-        def __init__(self):
-            self.scale = 1.0
+        scale = 1.0
+        calls = 0
 
         def steer(self, args, state, control, metrics=None, logs=None, **_):
             figures = metrics or logs or {}
             if "train_loss" not in figures:
-                self.scale *= 0.5 + figures.get("eval_score", 1 / (1 + figures.get("loss", 1) / 100)) / 2
+                holder = model if c["steer_by"] == "model" else self
+                holder.scale *= 0.5 + figures.get("eval_score", 1 / (1 + figures.get("loss", 1) / 100)) / 2
 
+        def count(self, *_, **__):
+            self.calls += 1
+
+    class Exporting(Steering, transformers.trainer_callback.ExportableState):
         def state(self):
-            return {"args": {}, "attributes": {"scale": self.scale}}
+            return {"args": {}, "attributes": {"scale": self.scale, "calls": self.calls}}
+
+    class Guarded(transformers.TrainerCallback):
+        """Remembers and writes only in the leader."""
+
+        def __init__(self):
+            self.scores = []
+
+        def on_evaluate(self, args, state, control, metrics, **_):
+            if state.is_world_process_zero:
+                self.scores.append(metrics["eval_score"])
+                torch.save({"scores": self.scores}, "out/scores.pt")
 
     class Counting(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
         epochs = 0
@@ -94,15 +108,20 @@ def hf():
             return {"args": {}, "attributes": {"epochs": self.epochs}}
 
     setattr(Steering, c["steer_in"], Steering.steer)
-    steering = Steering()
+    setattr(Steering, c["count_in"] or "count", Steering.count)
+    steering = Exporting() if c["steer_by"] == "exported" else Steering()
 
     class Model(torch.nn.Module):
+        scale = 1.0
+        accepts_loss_kwargs = c["loss"] != "mean"
+
         def __init__(self):
             super().__init__()
             self.net = net
 
-        def forward(self, x, labels):
-            return {"loss": steering.scale * loss_of(x), "logits": self.net(x)}
+        def forward(self, x, labels, num_items_in_batch=None):
+            loss = sum(map(loss_of, x[labels >= 0, None]), 0 * loss_of(x)) / num_items_in_batch if c["loss"] == "tokens" and num_items_in_batch else loss_of(x)
+            return {"loss": self.scale * steering.scale * loss / (1 + steering.calls / 50), "logits": self.net(x)}
 
     class Penalty(transformers.Trainer):
         def training_step(self, *args, **kwargs):
@@ -132,8 +151,6 @@ def hf():
                 self.epochs += name == "on_epoch_end"
             if is_asked(name, state.global_step):
                 setattr(control, c["ask"], True)
-            if c["misled"] and IS_JOB and name == "on_log" and not state.is_world_process_zero:
-                control.should_training_stop = True  # This stands for a rule that sees the loss of only one rank.
             figures = {key: x for key, x in (logs or metrics or {}).items() if "runtime" not in key and "second" not in key}
             see(name, state, rate=optimizer and optimizer.param_groups[0]["lr"], loader=len(train_dataloader or ()), logs=figures,
                 training=model.training, has_grad=net.bias.grad is not None, sync=trainer.accelerator.sync_gradients)
@@ -142,7 +159,7 @@ def hf():
 
     unseen = {"on_init_end", "" if c["watch_gradients"] else "on_pre_optimizer_step"}
     hooks = {name: hook(name) for name in dir(transformers.TrainerCallback) if name.startswith("on_") and name not in unseen}
-    callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"]
+    callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"] + [Guarded()] * c["guarded"]
     recorder = type("Recorder", (Counting if c["stateful"] else transformers.TrainerCallback,), hooks)()
     callbacks.append(recorder)
     arguments = transformers.Seq2SeqTrainingArguments if c["subclass"] == "seq2seq" else transformers.TrainingArguments
@@ -151,7 +168,7 @@ def hf():
         max_grad_norm=c["clip"], gradient_accumulation_steps=c["accumulate"], num_train_epochs=c["epochs"], max_steps=c["max_steps"],
         lr_scheduler_type=c["scheduler"], logging_strategy=c["log"], logging_steps=c["log_every"], eval_strategy=c["eval"],
         eval_steps=c["every"], eval_on_start=c["eval_on_start"], save_strategy=c["save"], save_steps=c["every"],
-        save_total_limit=c["limit"], load_best_model_at_end=c["best"], disable_tqdm=not c["bar"],
+        save_total_limit=c["limit"], load_best_model_at_end=c["best"], disable_tqdm=not c["bar"], dataloader_drop_last=c["drop_last"],
         metric_for_best_model=None if c["eval"] == "no" else "score",
         train_sampling_strategy="sequential" if c["data"] == "ordered" else "random")
     subclasses = {"penalty": Penalty, "logging": Logging, "seq2seq": transformers.Seq2SeqTrainer}
@@ -160,10 +177,12 @@ def hf():
     if IS_JOB:
         import tributary.hf
 
+        tributary.hf._logs.MOST_ENTRIES = 3  # The short history then needs its file too.
         cls = tributary.hf.adopt(cls)
         options["job_options"] = JOB_OPTIONS
     model = Model()
-    train, evaluation = ([{"x": x, "labels": 0} for x in part] for part in (rows, held_out))
+    train = [{"x": x, "labels": -100 * (i % 7 in (1, 2, 5))} for i, x in enumerate(X[:len(rows)] if c["distinct"] else rows)]
+    evaluation = [{"x": x, "labels": 0} for x in X[-12 if c["drop_last"] else -c["held_out"]:]]
     trainer = cls(model, args, train_dataset=train, eval_dataset=evaluation, callbacks=callbacks, **options,
                   compute_metrics=lambda p: {"score": c["curve"][trainer.state.global_step], "n": len(p.label_ids)})
     result = trainer.train()

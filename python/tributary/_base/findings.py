@@ -81,7 +81,7 @@ FINDINGS = {
         "A finished job's weights are exported or loaded without the loop's write after the last step.",
         "The weights are those before that write.",
     ),
-    "missing-best": ("A `Trainer`'s best checkpoint is absent from the leader's machine.", "It gets the last weights."),
+    "missing-best": ("No machine in reach has a `Trainer`'s best checkpoint.", "It gets the last weights."),
     "missing-state": (
         "A new job gets an optimizer whose `state_dict()` was saved without its state.",
         "The optimizer's state begins anew.",

@@ -3,13 +3,13 @@
 Each push of rank 0 carries the state from before the end of that step, which is its logging, evaluation and save. A
 process that leads without having made that push loads the state, and repeats the end of the step.
 
-For a Trainer the state has the best metric and checkpoint, the totals, and the `attributes` of callbacks with
-`ExportableState`. Its `log_history` is in a hidden file beside `output_dir`. For Lightning it has the `state_dict` of
+For a Trainer the state has the best metric and checkpoint, the totals, the callbacks' attributes and the latest
+entries of `log_history`, whose others are in a mirrored file. For Lightning it has the `state_dict` of
 callbacks and of ReduceLROnPlateau, and the numbers that `training_step` has logged. A new leader cuts the history back.
 
 The repetition runs even if the step's checkpoint exists. With a Trainer it begins with `on_step_begin` and
-`on_step_end`, unless the process has seen them. With Lightning it begins with rank 0's last batches, without an update.
-A Trainer that fails in it, for lack of a variable that the job does not keep, warns and trains on. A new launch repeats
+`on_step_end`, unless the process has had them. With Lightning it begins with rank 0's last batches, without an update.
+A Trainer that fails in it, for lack of a variable that the job does not keep, is refused. A new launch repeats
 nothing if Lightning's `fit` had completed the job. A process that finds the job finished lacks the state of an
 optimizer that runs in the workers or has other shapes, such as Adafactor, and keeps what the last leader has saved.
 With a schedule-free optimizer it repeats nothing.
@@ -25,7 +25,6 @@ import traceback
 from typing import Any, Callable, Iterator, Mapping, NamedTuple, Optional
 
 from .._base.findings import Refusals
-from .._base.once import WarnOnce
 from .._base.rank_states import read_heads
 from .._launch.job_queries import connected
 from .._loop.notes import notes_in
@@ -149,19 +148,6 @@ class SmallStates:
 
 def _text(state: Callable[[], Any]) -> str:
     return to_text(state(), "a callback")
-
-
-def warn_of_second_call(warn: WarnOnce, job: str, callback: Any, hook: str, reason: str) -> None:
-    """Says that a process repeats a hook of the script, which it has already run with the same step."""
-    name = f"{type(callback).__name__}.{hook}"
-    warn.about(
-        name,
-        "job %r: %s runs a second time in this process, because %s: "
-        "move anything that must happen only once, such as a change to the model, to a separate callback",
-        job,
-        name,
-        reason,
-    )
 
 
 def _lacks_room(error: Exception) -> bool:

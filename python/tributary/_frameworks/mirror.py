@@ -12,7 +12,7 @@ from .._base.watchdog import say_waiting
 from .._evaluation.board import end_child
 from .._launch import machines
 from .._launch.leading import LeadFile
-from ..errors import TributaryError
+from ..errors import Invalid, TributaryError
 from ..worker import Worker, flags
 
 PATIENCE = 15.0  # seconds for which a process waits until one with the wanted files has started
@@ -27,11 +27,13 @@ class Mirror:
 
     Attributes:
         failure: Why the mirror is closed, or why the last fetch has failed.
+        is_denied: Whether the process has only a worker's credentials.
     """
 
     def __init__(self, job: str, submission: str, connection: dict, folder: str) -> None:
         """Every process makes one after it has joined the job. `folder` is a hidden one that only this job uses."""
         self.failure = ""
+        self.is_denied = False
         self._folder = os.path.join(os.path.abspath(folder), submission)
         self._note: dict = {}
         self._worker: Optional[Worker] = None
@@ -44,6 +46,7 @@ class Mirror:
             self._worker.ask("mirror", name=job, submission=submission, folder=self._folder, machine=machines.name())
         except TributaryError as e:
             self.failure = str(e)
+            self.is_denied = isinstance(e, Invalid)
             self.close()
 
     @property
@@ -58,9 +61,10 @@ class Mirror:
         """
         self._ask("keep", name=name, step=step, path=os.path.realpath(path), everywhere=everywhere)
 
-    def fetch(self, name: str, step: int, waits: bool = False) -> Optional[str]:
+    def fetch(self, name: str, step: int, waits: bool = False, or_later: bool = False) -> Optional[str]:
         """Returns the path at which this disk has an entry for reading, or None if no process has it."""
-        return self._ask("fetch", name=name, step=step, patience=PATIENCE * waits).get("path") or None
+        found = self._ask("fetch", name=name, step=step, or_later=or_later, patience=PATIENCE * waits)
+        return found.get("path") or None
 
     def restore(self, name: str, step: int, path: str, waits: bool = True, or_later: bool = False) -> bool:
         """Replaces `path` by an entry, unless it is that entry already. Reports False if no process has the entry.

@@ -260,6 +260,10 @@ class Schedulers(SchedulerReplay):
         self._expected = [count + 1 for count in self._counts()]
         return True
 
+    def stay(self) -> None:
+        """Lets `follow` be called again before the loop has stepped its schedulers."""
+        self._expected = None
+
     def _counts(self) -> list:
         return [next(part.last_epoch for part in _parts(s) if hasattr(part, "last_epoch")) for s in self._schedulers]
 

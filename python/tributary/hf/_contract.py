@@ -33,6 +33,7 @@ CONTRACT = Contract(
             "_load_best_model",
             "_maybe_log_save_evaluate",
             "_memory_tracker",
+            "_prepare_inputs",
             "_remove_unused_columns",
             "_train_batch_size",
             "_wrap_model",

@@ -7,20 +7,14 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 import transformers
-from transformers.trainer_utils import TrainerMemoryTracker
 
 from .._evaluation.divider import Divider
 from .._evaluation.effects import Snapshot, replacing
 from .._evaluation.reader import StandIn, as_loader
 from .._evaluation.undivided import Undivided
 from .._evaluation.work import ASK, Evaluation
-from ..errors import TributaryError
 
 STEPS = ("evaluate", "evaluation_loop", "prediction_step", "compute_loss")
-
-
-class _Helped(Exception):
-    """Leaves `evaluate` before the metrics and the callbacks, which remain the leader's."""
 
 
 def _is_stock(method: Any) -> bool:
@@ -33,7 +27,6 @@ class Evaluations:
 
     def __init__(self, job: str, connection: dict) -> None:
         self._divider = Divider.before_training(job, connection)
-        self._helps = False  # whether this process evaluates only for the leader
 
     def follow(self, trainer: Any, divider: Divider) -> None:
         """Takes the divider of the job that the Trainer has joined."""
@@ -56,25 +49,6 @@ class Evaluations:
             self._divider.explain(f"{type(trainer).__name__} has its own {own[0]}: {ASK}", asked=False)
         return bool(asked or not own)
 
-    def help_leader(self, trainer: Any) -> bool:
-        """Computes a share of each validation set, and reports whether it has tried to."""
-        options = {**(trainer._job_options.get("settings") or {}), **trainer._job_options}
-        if options.get("staleness") or not self._divides(trainer):  # With staleness, the leader has other weights.
-            return False
-        # The script's own `evaluate` may write files, and does not expect to be left half-way.
-        stock: Any = next(cls for cls in type(trainer).__mro__ if cls.__module__.startswith("transformers."))
-        with replacing(self, _helps=True), replacing(trainer, _memory_tracker=TrainerMemoryTracker(True)):
-            for name in list(trainer.eval_dataset) if isinstance(trainer.eval_dataset, dict) else [None]:
-                try:
-                    stock.evaluate(trainer, name, trainer._ignore_keys, "eval" if name is None else f"eval_{name}")
-                except _Helped:
-                    pass
-                except TributaryError:
-                    raise
-                except Exception as e:  # Only the leader's machine may have the data. Other errors recur there.
-                    self._divider.explain(f"a process that does not lead has failed in it: {e!r:.200}", asked=True)
-        return True
-
     def loop(self, trainer: Any, own: Callable, *args: Any, **kwargs: Any) -> Any:
         """Takes the place of `own`, which is the `evaluation_loop` of transformers."""
         call = inspect.signature(transformers.Trainer.evaluation_loop).bind(trainer, *args, **kwargs)
@@ -83,8 +57,6 @@ class Evaluations:
         if self._divides(trainer) and self._can_read(trainer, loader):
             with contextlib.closing(self._batches(trainer, loader, call.arguments)) as batches:
                 return own(StandIn(loader, lambda: batches), *options)
-        if self._helps:
-            raise _Helped
         return own(*args, **kwargs)
 
     def _can_read(self, trainer: Any, loader: Any) -> bool:
@@ -98,8 +70,6 @@ class Evaluations:
         """Yields the loop's inputs. It begins when the loop has prepared the model."""
         trainer.callback_handler.eval_dataloader = loader
         results = self._divide(trainer, loader, options)
-        if self._helps:
-            raise _Helped
         yield from loader if results is None else _replay(trainer, loader, results)
 
     def _divide(self, trainer: Any, loader: Any, options: dict) -> Optional[Iterator]:
@@ -117,14 +87,13 @@ class Evaluations:
             trainer.model,
             name,
             asked=bool(trainer.divide_evaluation),
-            needs=not self._helps,
             owner=trainer,
             ignored=(trainer.train_dataset, trainer.eval_dataset, trainer.optimizer),
         )
         # Seq2SeqTrainer fills in defaults after its first batch, which may change the length of the next ones.
         generation = Snapshot({"config": getattr(trainer.model, "generation_config", None)})
         results = self._divider.divide(evaluation)
-        if results is None and not self._helps:
+        if results is None:
             generation.restore()
         return results
 

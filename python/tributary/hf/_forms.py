@@ -17,7 +17,7 @@ from .._wrap.wrapping import wrap
 from ..diloco import DiLoCo
 from ..errors import Invalid
 from ..torch import Optimizer
-from ._stream import Stream
+from ._stream import Stream, StreamStart
 from ._totals import Row, note_step
 
 
@@ -50,13 +50,22 @@ class Form(abc.ABC):
 
     @abc.abstractmethod
     def loader(
-        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+        self,
+        dataset: torch.utils.data.Dataset,
+        size: int,
+        accumulated: int,
+        seed: int,
+        options: dict,
+        start: StreamStart,
     ) -> Iterator:
         """Returns the batches of this process's ranks, of which each step takes `accumulated`."""
 
     @abc.abstractmethod
-    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
-        """As `loader`, with the batches of the trainer's own sampler. The job began at the trainer's step `first`."""
+    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
+        """As `loader`, with the batches of the trainer's sampler. The job began at the data's step `first`.
+
+        `checked` has the data set and the batch size, if the batches depend on nothing else but the seed.
+        """
 
     @abc.abstractmethod
     def stop(self) -> None:
@@ -97,25 +106,50 @@ class Ranked(Form):
         return self._outer._loop
 
     def loader(
-        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+        self,
+        dataset: torch.utils.data.Dataset,
+        size: int,
+        accumulated: int,
+        seed: int,
+        options: dict,
+        start: StreamStart,
     ) -> Iterator:
         self._loop.follows = self._loop.loads = True
         self._loop.replay.allowed = False
         if isinstance(dataset, torch.utils.data.IterableDataset):
-            stream = functools.partial(Stream, dataset, size, options["collate_fn"], options=options, warn=WarnOnce())
+            stream = functools.partial(
+                Stream, dataset, size, options["collate_fn"], options=options, warn=WarnOnce(), start=start
+            )
             return iter(batches.loader(self._outer, stream, size, seed, {}))
         return iter(batches.loader(self._outer, dataset, size, seed, options, every=accumulated * self._every))
 
-    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
-        self._loop.loads = True
-        self._loop.notes.common.mine["the digest of the sampler's order"] = data.digest()
+    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
+        self._loop.follows = self._loop.loads = True
+        self._loop.replay.allowed = False
+        checks = self._loop.checks
+        if checked is None:
+            self._loop.notes.common.mine["the digest of the sampler's order"] = data.digest()
+        else:
+            checks.program.loads(*checked, seed, None)
+            checks.last_batch.loads(checked[0], has_sampler=False)
+        source = f"{data.batches} batches, seed {seed}"
+
+        def again(rank: int, job_step: int) -> Iterator:
+            while True:
+                yield data.fetch(rank, first + job_step * self._every, 0, [rank], self._every)
+
         while True:
             rank = self._outer.unit[0]
             step = first + self.step
-            self._loop.checks.data_planned(lambda: data.describe(first, self._every))
+            begins_unit = checked is not None and self.step % self._every == 0
+            checks.data_planned(lambda: data.describe(first, self._every))
+            if begins_unit:
+                checks.last_batch.compare(source, functools.partial(again, rank))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
-                self._loop.checks.batch(batch, "sampler")
+                checks.batch(batch, "sampler")
+                if begins_unit and k == 0:
+                    checks.last_batch.note(source, batch)
                 self._outer.seed_unit(seed)
                 yield batch
 
@@ -240,11 +274,17 @@ class Fragments(Local):
         return True
 
     def loader(
-        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+        self,
+        dataset: torch.utils.data.Dataset,
+        size: int,
+        accumulated: int,
+        seed: int,
+        options: dict,
+        start: StreamStart,
     ) -> Iterator:
         return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
 
-    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
         raise Invalid(
             "learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: "
             "leave out fragments"

@@ -1,8 +1,9 @@
-"""Restores a Trainer's history from the last checkpoint folder when a process takes the lead.
+"""Restores a Trainer's history from the last checkpoint folder of this disk or of the mirror.
 
 The job's own state then replaces it, except with DiLoCo, for large states of callbacks, and after a step of 0.8.0.
 """
 
+import contextlib
 import logging
 import os
 import re
@@ -11,10 +12,12 @@ from typing import Any, Optional
 from transformers.trainer import TRAINER_STATE_NAME
 from transformers.trainer_callback import DefaultFlowCallback, ExportableState, TrainerControl, TrainerState
 
+from .._frameworks.mirror import Mirror
+
 log = logging.getLogger("tributary")
 
 
-def continue_history(trainer: Any, epoch_ended: bool, running: bool, repeats: bool = False) -> None:
+def continue_history(trainer: Any, mirror: Mirror, epoch_ended: bool, running: bool, repeats: bool = False) -> None:
     """Continues the log, the best metric and the state of callbacks.
 
     If the job is `running`, it warns of an evaluation or a
@@ -23,6 +26,10 @@ def continue_history(trainer: Any, epoch_ended: bool, running: bool, repeats: bo
     """
     state = trainer.state
     saved = _last_state(trainer.args.output_dir or "", state.global_step - repeats)
+    with contextlib.suppress(OSError, ValueError):
+        other = TrainerState.load_from_json(mirror.fetch("state", 0, or_later=True) or "")
+        if (saved.global_step if saved else 0) < other.global_step <= state.global_step - repeats:
+            saved = other
     if saved is not None:
         state.log_history = saved.log_history + [
             entry for entry in state.log_history if entry["step"] > saved.global_step

@@ -10,7 +10,7 @@ from typing import Any, Callable, Iterator, Optional
 import transformers
 from transformers.trainer import TRAINER_STATE_NAME
 
-from .._evaluation.effects import replacing
+from .._base.attributes import replacing
 
 
 class RepeatedSaves(transformers.Trainer):
@@ -19,12 +19,12 @@ class RepeatedSaves(transformers.Trainer):
     Both saves are of the same step, so a kill may leave files of both. Subclasses see only the checkpoint's own folder.
     """
 
-    _repeats_save = False  # whether the process is repeating the end of a step
+    _saves_checkpoint = False
 
     def _save_checkpoint(self, *args: Any, **kwargs: Any) -> None:
-        save_state = functools.partial(_save_state, self.state.save_to_json)
-        with replacing(self.state, save_to_json=save_state) if self._repeats_save else contextlib.nullcontext():
-            super()._save_checkpoint(*args, **kwargs)
+        with replacing(self.state, save_to_json=functools.partial(_save_state, self.state.save_to_json)):
+            with replacing(self, _saves_checkpoint=True):
+                super()._save_checkpoint(*args, **kwargs)
 
     def _save(self, output_dir: Optional[str] = None, *args: Any, **kwargs: Any) -> None:
         self._write_files(super()._save, output_dir, *args, **kwargs)
@@ -39,7 +39,7 @@ class RepeatedSaves(transformers.Trainer):
         self._write_files(super()._save_rng_state, output_dir)
 
     def _write_files(self, write: Callable, folder: Optional[str], *args: Any, **kwargs: Any) -> None:
-        if self._repeats_save and folder and os.path.isfile(os.path.join(folder, TRAINER_STATE_NAME)):
+        if self._saves_checkpoint and folder and os.path.isfile(os.path.join(folder, TRAINER_STATE_NAME)):
             with _staging(folder, str(self.args.process_index)) as temporary:
                 write(temporary, *args, **kwargs)
         else:
@@ -47,6 +47,9 @@ class RepeatedSaves(transformers.Trainer):
 
 
 def _save_state(save: Callable[[str], None], json_path: str) -> None:
+    if not os.path.isfile(json_path):
+        save(json_path)
+        return
     folder, name = os.path.split(json_path)
     with _staging(folder, "state") as temporary:
         save(os.path.join(temporary, name))

@@ -1,38 +1,48 @@
-"""Runs the end of each step of a Trainer: the callbacks' events, the logging, the evaluation and the save."""
+"""Runs the events around each step of a Trainer, and the logging, the evaluation and the save at its end."""
 
 import contextlib
 import copy
 import functools
-import logging
+import time
 from typing import Any, Callable, ContextManager, Iterator, Optional
 
 import torch
-from transformers.trainer_callback import TrainerControl
+from transformers.trainer_callback import ExportableState, TrainerControl
 
+from .._base.attributes import replacing
 from .._base.once import WarnOnce
-from .._evaluation.effects import replacing
 from .._frameworks.job_state import JobState, before_first_batch
+from .._frameworks.mirror import Mirror, pause
 from .._wrap.schedulers import SchedulerReplay
+from ._callbacks import Texts, differences, has_own_hook
 from ._forms import Form
-from ._seen import SeenEvents
 from ._state import KeptState
-from ._steering import SteeringWatch, in_every_process
 from ._totals import WINDOW, Totals
+from ._unwritten import SAVE, Unwritten
 
-log = logging.getLogger("tributary")
+BATCH_EVENTS = ("on_substep_end", "on_pre_optimizer_step")
+ARRIVAL = 5.0  # seconds for which a process waits until the leader has come to the same step's end
 
 
 class StepEnds:
-    """The ends of the steps in one call of `train()`. `job` is None if the job keeps no state, as with DiLoCo."""
+    """The ends of the steps in one call of `train()`. `job` is None if the job keeps no state, as with DiLoCo.
 
-    def __init__(self, trainer: Any, model: torch.nn.Module, form: Optional[Form], job: Optional[JobState]) -> None:
+    If the trainer `_is_alike`, every process logs, evaluates and has all events. Otherwise only the leader evaluates.
+    """
+
+    def __init__(
+        self, trainer: Any, model: torch.nn.Module, form: Optional[Form], job: Optional[JobState], mirror: Mirror
+    ) -> None:
         state = trainer.state
         self._trainer = trainer
+        self._data = trainer._data
         self._model = model
         self._form = form
         self._job = job
+        self._mirror = mirror
         self.totals = Totals(state.global_step, state.num_input_tokens_seen, state.total_flos)
-        self.kept = KeptState(trainer, self.totals, job.submission if job else "")
+        self.kept = KeptState(trainer, self.totals, job.submission if job else "", mirror)
+        self._unwritten = Unwritten(trainer, model, self.kept.callbacks)
         groups = trainer.optimizer.param_groups
         self._schedule = SchedulerReplay([trainer.lr_scheduler], lambda: groups, trainer._first_step)
         self._initial = self.kept.save()
@@ -40,46 +50,83 @@ class StepEnds:
         self._asked: dict[str, TrainerControl] = {}  # by the callbacks, in each event that has ended the present step
         self._rate: Optional[float] = None  # of that step
         self._epoch: Optional[int] = None  # the one that has begun for the callbacks, and has not ended
-        self._rewound: list = []  # the callbacks whose loaded state is from before that beginning
-        self._seen = SeenEvents(trainer)
-        self._steering = SteeringWatch(trainer)
-        self._warn = WarnOnce()
-        self._has_begun = False  # whether the evaluation before the first step is over
+        self._ended: Optional[int] = None  # the last step whose end this process has had, with the job's state
+        self._begun: Optional[int] = None  # the last step whose beginning it has had
+        self._before_batches: Optional[Texts] = None  # the callbacks' state then, if a batch's event may change it
+        self._undo: Texts = {}  # takes back what the last rank's batches have changed in that state
+        self._of_first_rank: Texts = {}  # what those of rank 0 have changed
         self._has_trained = False
-        self._was_training = False  # the model's mode at the end of this process's last step
         self._stopping = False
+        self._warn = WarnOnce()
 
     @property
     def _step(self) -> int:
         trainer = self._trainer
         return trainer._final_step if self._form is None else trainer._first_step + self._form.step
 
+    def _has_hook(self, *events: str) -> bool:
+        return any(has_own_hook(c, event) for c in self._trainer.callback_handler.callbacks for event in events)
+
     def begin(self) -> None:
         """Is called after the event `on_train_begin`."""
+        self.kept.callbacks.begin()
         if self._step == self._trainer._first_step:
             self._initial = self.kept.save()
             self._initial_logs = list(self._trainer.state.log_history)
             if not self.catch_up():
                 self._evaluate_on_start()
 
-    def begin_epoch(self) -> None:
-        """Is called before each step, and tells the callbacks if it is their first one of an epoch."""
+    # A process may compute several ranks of a step. Its callbacks then end with the state that one rank gives them.
+
+    def begin_unit(self) -> None:
+        """Is called before the batches of each rank."""
+        step = self._trainer.state.global_step
+        if self._form is not None and self._job is not None and self._begun != step - 1:
+            self._form.job._loop.rates.preview()
+        if self._begun == step and self._job is not None and self._step == step:
+            self.kept.callbacks.apply(self._undo)
+            return
+        self._begin_step()
+        self._before_batches = self.kept.callbacks.texts() if self._job and self._has_hook(*BATCH_EVENTS) else None
+        self._undo = self._of_first_rank = {}
+
+    def _begin_step(self) -> None:
         trainer = self._trainer
-        epoch = trainer.state.global_step // trainer._epoch_steps
+        self._begun = step = trainer.state.global_step
+        self._begin_epoch()
+        trainer.accelerator.sync_gradients = self._data.count(step) == 1
+        self._event("on_step_begin")
+
+    def _begin_epoch(self) -> None:
+        epoch = self._data.epoch_of(self._trainer.state.global_step)
         if epoch != self._epoch:
             self._event("on_epoch_begin")
-        elif self._rewound:
-            with replacing(trainer.callback_handler, callbacks=self._seen.replay("on_epoch_begin", self._rewound)):
-                self._event("on_epoch_begin")
         self._epoch = epoch
-        self._rewound = []
 
-    def before_backward(self) -> None:
-        """Gives the state to the push of rank 0, which may begin during the backward pass."""
+    def before_push(self) -> None:
+        """Gives the state to the push of rank 0. That may begin during the last backward pass."""
         self._has_trained = True
-        if self._job is not None and self._job.is_due:
-            self.kept.save_history()
-            self._job.write(self.kept.save())
+        if self._job is None:
+            return
+        if self._before_batches is not None:
+            texts = self.kept.callbacks.texts()
+            self._undo = differences(texts, self._before_batches)
+            if self._job.is_due:
+                self._of_first_rank = differences(self._before_batches, texts)
+        if self._job.is_due:
+            self._job.write({**self.kept.save(), **self.kept.logs.save()})
+
+    def after_push(self) -> None:
+        """Tells the callbacks of the update, if the job has made one."""
+        if self._job is not None and self._step <= self._trainer.state.global_step:
+            return
+        self._refuse_incomplete()
+        if self._of_first_rank:
+            changes = {**self._undo, **self._of_first_rank}
+            texts = self.kept.callbacks.texts()
+            self.kept.callbacks.apply({key: x for key, x in changes.items() if texts.get(key) != x})
+        self._unwritten.begin()
+        self._event("on_optimizer_step")
 
     def report(self, loss: torch.Tensor, rate: float) -> None:
         """Ends the steps that the job has made since the last call. `loss` covers the ranks of this process."""
@@ -91,16 +138,15 @@ class StepEnds:
         if step <= before:
             return
         self._rate = rate
-        self._was_training = self._model.training
         for passed in range(before + 1, step):  # The job has gone on without this process.
             self.totals.note_own(passed, loss)
             trainer._set_step(passed)
             self._event("on_step_end")
-            if passed % trainer._epoch_steps == 0:
+            if self._data.is_between_epochs(passed):
                 self._event("on_epoch_end")
-                self.begin_epoch()
+                self._begin_epoch()
         self.totals.note_own(step, loss)
-        if self._job is not None and trainer._leads and trainer._counts_tokens():
+        if self._job is not None and self._has_job_figures and trainer._counts_tokens():
             self._read_ranks(self._job)  # A callback may end the training after some number of tokens.
         for event in self._end_events(step, last=self._form is not None and self._form.ended):
             self._end_with(event)
@@ -111,14 +157,13 @@ class StepEnds:
         trainer._set_step(step)
         trainer._globalstep_last_logged = step
         trainer._joined_at = min(step, trainer._joined_at)
-        self.totals.step = step
-        self.totals.unlogged = 0.0
+        self.totals.go_back(step)
         self._asked = {}
+        self._begun = None
 
     def _event(self, name: str) -> None:
         trainer = self._trainer
-        with contextlib.nullcontext() if trainer._leads or self._job is None else self._seen.recording(name):
-            trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
+        trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
         if name == "on_epoch_end":
             self._epoch = None
 
@@ -127,9 +172,10 @@ class StepEnds:
         trainer = self._trainer
         trainer._set_step(step)
         self._asked = {}
+        self._ended = step
         yield "on_step_end"
         stops = trainer.control.should_training_stop and not self._stopping
-        if last or stops or step % trainer._epoch_steps == 0:
+        if last or stops or self._data.is_between_epochs(step):
             yield "on_epoch_end"
         elif trainer.control.should_epoch_stop:
             trainer._refuse(
@@ -143,78 +189,82 @@ class StepEnds:
         self._asked[event] = copy.copy(self._trainer.control)
         self._obey()
 
-    def _obey(self) -> None:
-        """Logs, evaluates and saves, as far as the callbacks have asked for it."""
-        trainer = self._trainer
-        if trainer._leads:
-            with self._watching():
-                self._log_evaluate_and_save()
-            return
-        asked = self._log_alone()
-        callbacks = in_every_process(trainer.callback_handler.callbacks)
-        if callbacks and (asked.should_evaluate or asked.should_save):
-            trainer.control.should_evaluate = asked.should_evaluate
-            trainer.control.should_save = asked.should_save
-            with replacing(trainer.callback_handler, callbacks=callbacks), replacing(trainer, _save_checkpoint=_skip):
-                self._call_trainer(None)
-        elif asked.should_evaluate:
-            trainer._evaluations.help_leader(trainer)
-
-    def _log_alone(self) -> TrainerControl:
-        """Logs in a process that does not lead, and returns the requests for an evaluation and a save."""
-        trainer = self._trainer
-        handler = trainer.callback_handler
-        asked = copy.copy(trainer.control)
-        trainer.control.should_evaluate = trainer.control.should_save = False
-        on_log = handler.on_log
-        if self._job is not None:  # With DiLoCo, each process has only its own figures.
-            on_log = functools.partial(_asking_in, asked if self._has_job_figures else copy.copy(asked), on_log)
-        with replacing(handler, on_log=on_log):
-            self._log_evaluate_and_save()
-        return asked
-
     @property
     def _has_job_figures(self) -> bool:
         """Whether the logs of this process cover all ranks."""
-        return self._trainer._leads or bool(in_every_process(self._trainer.callback_handler.callbacks))
+        return self._trainer._leads or self._trainer._is_alike
 
-    def _watching(self) -> ContextManager[None]:
-        has_peers = self._form is not None and self._trainer._job_ranks > 1
-        return self._steering.watching() if has_peers else contextlib.nullcontext()
-
-    def _evaluate_for_leader(self) -> None:
-        """Computes a share of the batches, or makes the whole call if some callbacks need its result."""
+    def _obey(self) -> None:
+        """Logs, evaluates and saves, as far as the callbacks have asked for it."""
         trainer = self._trainer
-        callbacks = in_every_process(trainer.callback_handler.callbacks)
-        if not callbacks:
-            trainer._evaluations.help_leader(trainer)
-            return
-        with replacing(trainer.callback_handler, callbacks=callbacks):
-            trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
-        trainer.control.should_save = False
-
-    def _log_evaluate_and_save(self) -> None:
-        trainer = self._trainer
+        control = trainer.control
         grad_norm = self._add_up()
-        if trainer.control.should_log:
-            trainer._tr_loss.copy_(torch.tensor(float(self.totals.unlogged)))  # fill_ raises an error on overflow.
-            self.totals.unlogged = 0.0
-        self._call_trainer(grad_norm)
-        if trainer._leads:
-            self.kept.note_checkpoint()
+        if not (control.should_log or control.should_evaluate or control.should_save):
+            self._call_trainer(grad_norm)  # A subclass may have its own reasons.
+            return
+        if control.should_log and trainer.state.global_step > trainer._globalstep_last_logged:
+            trainer._tr_loss.copy_(torch.tensor(self.totals.take_unlogged()))  # fill_ raises an error on overflow.
+        with contextlib.ExitStack() as stack:
+            if not self._has_job_figures:
+                control.should_evaluate = control.should_save = False
+                on_log = functools.partial(_alone, self._job is None, trainer.callback_handler.on_log)
+                stack.enter_context(replacing(trainer.callback_handler, on_log=on_log))
+            elif not trainer._leads:
+                stack.enter_context(self._unwritten.recording())
+            elif self._has_hook("on_save"):
+                self._mirror.tell(ends=trainer.state.global_step)
+                stack.callback(self._mirror.tell, ends=None)
+            self._call_trainer(grad_norm)
+        self.kept.best.note_step()
 
     def _call_trainer(self, grad_norm: Optional[float]) -> None:
         trainer = self._trainer
-        trainer._maybe_log_save_evaluate(
-            trainer._tr_loss,
-            grad_norm,
-            self._model,
-            None,
-            int(trainer.state.epoch or 0),
-            trainer._ignore_keys,
-            trainer._began,
-            learning_rate=self._rate,
-        )
+        save = functools.partial(self._save, trainer._save_checkpoint) if trainer._leads else self._await_save
+        with replacing(trainer, _save_checkpoint=save):
+            trainer._maybe_log_save_evaluate(
+                trainer._tr_loss,
+                grad_norm,
+                self._model,
+                None,
+                int(trainer.state.epoch or 0),
+                trainer._ignore_keys,
+                trainer._began,
+                learning_rate=self._rate,
+            )
+
+    def _save(self, save: Callable, *args: Any, **kwargs: Any) -> None:
+        trainer = self._trainer
+        self._unwritten.forget()
+        self._unwritten.note(SAVE)
+        trainer._lacks_state = ""
+        save(*args, **kwargs)
+        if not trainer._of_group(trainer._lacks_state):
+            self._unwritten.forget()
+        self.kept.best.note_save()
+        self._mirror.tell(saved=trainer.state.global_step)
+
+    def _await_save(self, *args: Any, **kwargs: Any) -> None:
+        """Takes the place of the save in the other processes. `on_save` follows when the leader has reported it."""
+        trainer = self._trainer
+        step = trainer.state.global_step
+        self._unwritten.note(SAVE)
+        self.kept.best.note_save()
+        for callback in (*trainer.callback_handler.callbacks, trainer.control):  # A later save_state() writes these.
+            name = type(callback).__name__
+            if isinstance(callback, ExportableState) and isinstance(trainer.state.stateful_callbacks.get(name), dict):
+                trainer.state.stateful_callbacks[name] = callback.state()
+        deadline = time.monotonic() + ARRIVAL
+        while self._has_hook("on_save") and step not in self._mirror.told("saved") and self._mirror.told("leads"):
+            if step in self._mirror.told("ends"):
+                deadline = time.monotonic() + ARRIVAL
+            elif time.monotonic() > deadline:  # The job may have gone back, and wait for this process.
+                return
+            pause()
+
+    def _refuse_incomplete(self) -> None:
+        """Is called when the job has passed a step, so that its checkpoint can no longer be completed."""
+        if self._trainer._leads and self._unwritten.has_save and self._trainer._lacks_state:
+            self._trainer._refuse_incomplete(self._trainer._lacks_state)
 
     def _add_up(self) -> Optional[float]:
         """Updates the totals if they are needed, and then returns the gradient's norm."""
@@ -238,40 +288,64 @@ class StepEnds:
         step = trainer.state.global_step
         if self._form is None or self._form.ended or self._stopping:
             return
+        if self._mirror.is_denied and not trainer._leads:  # Its credentials cannot finish the job either.
+            return
         if trainer.control.should_training_stop and step < trainer._last_step:
             self._stopping = True
-            log.warning("job %r: a callback ends the training at step %d", trainer.job, step)
+            self._warn.in_launch(
+                f"stop {trainer.job} {step}", "job %r: a callback ends the training at step %d", trainer.job, step
+            )
             self._form.stop()
-            self._asked = self._asked if self._step == step else {}
-            trainer._set_step(self._step)
+            if self._step > step or (self._step < step and self._job is None):  # `catch_up` follows a rollback.
+                self._asked = {}
+                trainer._set_step(self._step)
 
     def finish(self) -> None:
         """Ends an epoch within which another process has stopped the job, and reads the totals of the whole job."""
-        leads = self._trainer._leads
+        trainer = self._trainer
         if list(self._asked) == ["on_step_end"]:
-            self._trainer.control.should_training_stop = True
+            trainer.control.should_training_stop = True
             self._end_with("on_epoch_end")
-        if self._job is not None and (not leads or self.totals.step < self._step):
+        if trainer._leads and self._unwritten.has_save:
+            self._write_unwritten(None)
+            self._refuse_incomplete()
+        is_current = self._has_job_figures and (trainer._leads or self._ended is not None)
+        if self._job is not None and (not is_current or self.totals.step < self._step):
             pushed = self._job.read_all()
-            if not leads and pushed.state is not None:
+            if not is_current and pushed.state is not None:
                 self.totals.load(pushed.state["totals"])
             self.totals.add_until(self._step, pushed)
-        self.totals.show_counts(self._trainer)  # A DDP group that stops early has counted a further batch.
+        self.totals.show_counts(trainer)  # A DDP group that stops early has counted a further batch.
+
+    @property
+    def knows_best(self) -> bool:
+        """Whether this process has had the last step's evaluation."""
+        return self._has_job_figures and self._ended == self._step
 
     # After a takeover, a rollback or a resume.
 
     def catch_up(self) -> bool:
         """Loads the job's state and repeats the end of its last step if that is needed, and reports whether it was."""
         trainer = self._trainer
-        if self._job is None or not self._job.is_stale(trainer._leads):
+        if self._job is None:
             return False
+        is_stale = self._job.is_stale(trainer._leads)
         step = self._step
+        if trainer._is_alike and self._ended is not None:
+            if step == self._ended or (step == self._ended + 1 and self._begun == self._ended):
+                if is_stale and trainer._leads:
+                    self._take_over(self._job)
+                return False
+            # The job has gone on without this process, which has therefore missed events.
+            is_stale = is_stale or (self._job.read() or {}).get("step") == step - trainer._first_step
+        if not is_stale:
+            return False
         saved = self._job.read()
-        if step != trainer.state.global_step:
+        if step != trainer.state.global_step or trainer._is_alike:
             self._asked = {}
         if saved is None and step > trainer._first_step:
             return False
-        if step < trainer.state.global_step and step % trainer._epoch_steps == 0:
+        if step < trainer.state.global_step and self._data.is_between_epochs(step):
             self._epoch = None
         self._stopping = False
         trainer._joined_at = min(step, trainer._joined_at)
@@ -279,95 +353,105 @@ class StepEnds:
             self._start_over(step)
         else:
             self._repeat(self._job, step, saved)
+        self._begun = None
         return True
 
+    def _take_over(self, job: JobState) -> None:
+        """Takes the lead in a process that has had all events."""
+        self.kept.logs.forget_file()
+        self.kept.best.fetch()
+        self._write_unwritten((job.read() or {}).get("callbacks"))
+
+    def _write_unwritten(self, of_leader: Optional[Texts]) -> None:
+        trainer = self._trainer
+        with self._schedule.borrowed():
+            self._schedule.move(trainer.state.global_step)
+            self._unwritten.write(of_leader, lambda: self._save(trainer._save_checkpoint, self._model, None))
+        self.kept.best.note_step()
+
     def _start_over(self, step: int) -> None:
-        self._rewound = self.kept.load(self._initial)
-        self.kept.begin_history(step, list(self._initial_logs))
+        trainer = self._trainer
+        self.kept.load(self._initial)
+        trainer.state.log_history = list(self._initial_logs)
+        self.kept.logs.forget_file()
+        if trainer._leads:
+            self.kept.best.fetch()
         if self._has_trained:
-            self._trainer.control = TrainerControl()
+            trainer.control = TrainerControl()
         self._go_back(step)
         self._evaluate_on_start()
 
     def _evaluate_on_start(self) -> None:
         trainer = self._trainer
-        if trainer.args.eval_on_start and trainer._leads:
-            with self._watching(), self._without(self._evaluated(self._rewound) if self._has_begun else []):
+        self._ended = trainer.state.global_step
+        self._unwritten.begin()
+        if trainer.args.eval_on_start and self._has_job_figures:
+            with contextlib.nullcontext() if trainer._leads else self._unwritten.recording():
                 trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
-        elif trainer.args.eval_on_start:
-            self._evaluate_for_leader()
-        self._has_begun = True
-
-    def _evaluated(self, loaded: list) -> list:
-        """Returns the callbacks that have had an evaluation in this process, and have not gone back to before it."""
-        return [c for c in in_every_process(self._trainer.callback_handler.callbacks) if c not in loaded]
-
-    def _without(self, callbacks: list) -> ContextManager[None]:
-        handler = self._trainer.callback_handler
-        others = [c for c in handler.callbacks if c not in callbacks]
-        return replacing(handler, callbacks=others) if callbacks else contextlib.nullcontext()
 
     def _repeat(self, job: JobState, step: int, saved: dict) -> None:
+        """`seen` has the events that a process of a job with staleness has had before it took the lead."""
         trainer = self._trainer
         handler = trainer.callback_handler
         seen = self._asked
         obeys = self._has_job_figures
-        if self._was_training and not self._model.training:  # It has evaluated since.
-            self._model.train()
-        if not seen and trainer.state.global_step != step - 1:
-            self.kept.load_callbacks(saved["callbacks"])  # After a rollback, their own state is that of a later step.
-            trainer._set_step(step - 1)
-            self.begin_epoch()
-            if obeys:
-                trainer.accelerator.sync_gradients = trainer._count_batches(step - 1) == 1
-                self._event("on_step_begin")
-                trainer.accelerator.sync_gradients = True
-        loaded = self._load(job, step, saved)
-        epoch = self._epoch
-        trainer.control = TrainerControl()
         with self._schedule.borrowed():
             self._schedule.move(step - 1)
+            if not seen and trainer.state.global_step != step - 1:
+                self._load(job, step, saved)  # After a rollback, the hooks would read the state of a later step.
+                trainer._set_step(step - 1)
+                self._begin_step()
+                trainer.accelerator.sync_gradients = True
+            changed = self._load(job, step, saved)
+            epoch = self._epoch
+            trainer.control = TrainerControl()
+            self._model.train()
+            self._unwritten.begin()
+            if not seen:
+                trainer._set_step(step - 1)
+                with self._guard("on_optimizer_step"), self._zero_gradients():
+                    self._event("on_optimizer_step")
             self._rate = float(trainer.optimizer.param_groups[0]["lr"])
             self._schedule.move(step)
             for event in self._end_events(step, last=step == trainer._last_step or step == saved["last"]):
-                told = handler.callbacks if obeys else loaded
-                if event in seen:  # No callback should see an event twice.
-                    told = self._seen.replay(event, loaded)
+                told = changed if event in seen else handler.callbacks
+                if event in seen:
                     _add_requests(trainer.control, seen[event])
                 with replacing(handler, callbacks=told), replacing(trainer.state, max_steps=saved["last"]):
                     with self._guard(event):
                         self._event(event)
+                self._asked[event] = copy.copy(trainer.control)
                 if obeys:
-                    self._asked[event] = copy.copy(trainer.control)
-                    with self._without(self._evaluated(loaded) if event in seen else []):
-                        self._obey_again()
-        if not obeys:
-            self._asked = seen
+                    self._obey_again()
         if "on_epoch_end" in seen:  # The next epoch may have begun already.
             self._epoch = epoch
-            self._rewound = loaded
         if saved["last"] < trainer._last_step:  # More steps continue a job that a callback has ended.
             trainer.control.should_training_stop = False
         self._stop_if_asked()
 
+    @contextlib.contextmanager
+    def _zero_gradients(self) -> Iterator[None]:
+        """Stands in for the gradients of a step that this process has not computed."""
+        trained = self._trainer._trained
+        for p in trained.parameters() if self._has_hook("on_optimizer_step") else ():
+            p.grad = torch.zeros_like(p) if p.requires_grad else None
+        try:
+            yield
+        finally:
+            trained.zero_grad()
+
     def _load(self, job: JobState, step: int, saved: dict) -> list:
-        """Goes back to before the end of a step, and returns the callbacks whose state the job has."""
+        """Goes back to before the end of a step, and returns the callbacks that this has changed."""
         trainer = self._trainer
-        loaded = self.kept.load(saved)
-        self.kept.load_history(step, saved["logs"])
+        changed = self.kept.load(saved)
+        if self._has_job_figures:
+            self.kept.logs.load(step, saved)
+        if trainer._leads:
+            self.kept.best.fetch()
         self._read_ranks(job)
         if not self._has_trained:
             trainer._initial_num_input_tokens_seen = trainer.state.num_input_tokens_seen
-        for callback in () if self._asked else self._evaluated(loaded):
-            self._warn.about(
-                type(callback).__name__,
-                "job %r: this process continues at step %d without the state of %s, so the ranks may train different "
-                "objectives: derive that class from ExportableState, and let the loss read its attributes",
-                trainer.job,
-                step,
-                type(callback).__name__,
-            )
-        return loaded
+        return changed
 
     def _obey_again(self) -> None:
         """Logs first, so that a failure there does not cost the evaluation and the save."""
@@ -380,7 +464,7 @@ class StepEnds:
         trainer.control.should_log = False
         trainer.control.should_evaluate = asked.should_evaluate
         trainer.control.should_save = asked.should_save
-        with self._guard("the evaluation and the save"), replacing(trainer, _repeats_save=True):
+        with self._guard("the evaluation and the save"):
             self._obey()
 
     def _guard(self, what: str) -> ContextManager[None]:
@@ -389,12 +473,13 @@ class StepEnds:
         return before_first_batch(self._trainer.job, f"{what} of step {self._step}", self._trainer._refuse)
 
 
-def _asking_in(
-    asked: TrainerControl, on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
+def _alone(
+    may_stop: bool, on_log: Callable, args: Any, state: Any, control: TrainerControl, *more: Any, **options: Any
 ) -> Any:
-    """Runs `on_log` in a process that does not lead. The callbacks' requests go to `asked`, and not to the trainer."""
-    vars(asked).update(vars(on_log(args, state, asked, *more, **options)))
+    """Runs `on_log` with the figures of only this process, and drops the callbacks' requests."""
+    asked = on_log(args, state, copy.copy(control), *more, **options)
     control.should_log = False
+    control.should_training_stop |= may_stop and asked.should_training_stop
     return control
 
 
@@ -409,10 +494,6 @@ def _deferring(
     asked.should_save = control.should_save
     control.should_evaluate = control.should_save = False
     return control
-
-
-def _skip(*args: Any, **options: Any) -> None:
-    pass
 
 
 def _add_requests(control: TrainerControl, asked: TrainerControl) -> None:

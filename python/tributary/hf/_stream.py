@@ -3,7 +3,7 @@
 import itertools
 import pickle
 import random
-from typing import Callable, Iterable, Iterator, Optional
+from typing import Callable, Iterable, Iterator, NamedTuple, Optional
 
 import numpy as np
 import torch
@@ -11,6 +11,13 @@ import torch
 from .._base.once import WarnOnce
 from .._base.pipelines import is_pipeline
 from ._stream_reader import KEEPS_STATE, Place, Reader, Rows
+
+
+class StreamStart(NamedTuple):
+    """How a new job reads a stream."""
+
+    rows: int = 0  # the batches of each rank that the steps before the job have read
+    pads: bool = False  # whether an epoch's last examples count if they do not fill a batch of every rank
 
 
 class Stream:
@@ -29,9 +36,11 @@ class Stream:
         ranks: int,
         options: Optional[dict] = None,
         warn: Optional[WarnOnce] = None,
+        start: StreamStart = StreamStart(),
     ) -> None:
         self._warn = warn or WarnOnce()
-        self._reader = Reader(dataset, size, rank, ranks, self._warn)
+        self._reader = Reader(dataset, size, rank, ranks, self._warn, start.pads)
+        self._skips = start.rows
         self._collate = collate
         self._place = Place()
         self._workers = (options or {}).get("num_workers", 0)
@@ -47,10 +56,21 @@ class Stream:
             )
 
     def __iter__(self) -> Iterator:
+        self._skip()
         for examples, place in self._rows():
             self._place = place
             yield self._collate(examples)
         self._place = Place(self._place.epoch + 1)
+
+    def _skip(self) -> None:
+        while self._skips:
+            before = self._skips
+            for _, self._place in itertools.islice(self._reader.open(self._place), self._skips):
+                self._skips -= 1
+            if self._skips == before:  # The stream is empty.
+                return
+            if self._skips:
+                self._place = Place(self._place.epoch + 1)
 
     def state_dict(self) -> dict:
         """Returns the place, which travels with the rank."""
@@ -58,6 +78,7 @@ class Stream:
 
     def load_state_dict(self, state: dict) -> None:
         """Continues at a place."""
+        self._skips = 0
         obstacle = state.get("obstacle", "an earlier release has saved its position")
         self._place = Place(state["epoch"], state["position"], state.get("bookmarks", ()), obstacle)
 

@@ -52,7 +52,9 @@ Rows = Iterator[tuple[list, Place]]  # a rank's examples of each row, with the p
 class Reader:
     """Reads whole rows, and keeps one rank's examples. Its caller seeds the global generators before each row."""
 
-    def __init__(self, dataset: Any, size: int, rank: int, ranks: int, warn: WarnOnce) -> None:
+    def __init__(self, dataset: Any, size: int, rank: int, ranks: int, warn: WarnOnce, pads: bool = False) -> None:
+        """If it `pads`, it fills an epoch's last row by repeating its examples. Otherwise it drops that row."""
+        self._pads = pads
         self._dataset = dataset
         self.functions = FunctionState(dataset)
         self._own = slice(rank * size, (rank + 1) * size)
@@ -85,7 +87,8 @@ class Reader:
             yield row[self._own], Place(place.epoch, position + 1, bookmarks + cursor.loaded, self._obstacle)
 
     def _next_row(self, examples: Iterator) -> list:
-        return list(itertools.islice(examples, self._width))
+        row = list(itertools.islice(examples, self._width))
+        return list(itertools.islice(itertools.cycle(row), self._width)) if self._pads else row
 
     def _resume(self, place: Place) -> Optional[_Cursor]:
         """Returns a cursor at a place or before it, or None if the epoch must be read from its start."""

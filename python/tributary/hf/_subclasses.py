@@ -1,9 +1,7 @@
 """Inspects subclasses of transformers.Trainer for their own data order, parameters and unsupported state."""
 
-import contextlib
 import inspect
-import logging
-from typing import Any, Callable, Iterator, Optional
+from typing import Any
 
 import torch
 import transformers
@@ -13,10 +11,8 @@ from .._base.guard import guarded
 from .._base.inspection import words_in
 from ..errors import Invalid
 
-log = logging.getLogger("tributary")
-
 # The methods that scripts call, and those that this package calls from outside of its Trainer.
-ENTRIES = ("__init__", "train", "evaluate", "predict", "_maybe_log_save_evaluate")
+ENTRIES = ("__init__", "train", "evaluate", "predict", "get_train_dataloader", "_maybe_log_save_evaluate")
 
 
 def overrides(trainer: transformers.Trainer, name: str) -> list[Any]:
@@ -103,46 +99,6 @@ def refuse_own_state(trainer: transformers.Trainer) -> None:
         raise Invalid(
             "sync_ref_model moves a model that a restarted process would lose: "
             "leave it out, or write the loop with opt.shadow()"
-        )
-
-
-@contextlib.contextmanager
-def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
-    """Yields a stand-in for `num_items_in_batch`, and warns if the block computes nothing with it, as T5 does.
-
-    Ranks are weighted by
-    that count, which gives DDP's gradient only if the loss is divided by it.
-    """
-    if not isinstance(items, torch.Tensor) or any(
-        hasattr(m, "_orig_mod") or m._compiled_call_impl for m in trainer.model_wrapped.modules()
-    ):
-        yield items  # A compiled model would be compiled once more for the stand-in.
-        return
-    calls = set()
-
-    class Count(torch.Tensor):
-        @classmethod
-        def __torch_function__(
-            cls, func: Callable, types: object, args: tuple = (), kwargs: Optional[dict] = None
-        ) -> Any:
-            name = getattr(func, "__name__", "")
-            calls.add(name)
-            with torch._C.DisableTorchFunctionSubclass():
-                out = func(*args, **kwargs or {})
-                return out.as_subclass(cls) if name == "to" and isinstance(args[0], cls) else out
-
-    yield items.as_subclass(Count)
-    if calls <= {"to", "__get__"} and trainer.is_world_process_zero():
-        way = (
-            "pass average_tokens_across_devices=False"
-            if trainer.compute_loss_func
-            else "set model.accepts_loss_kwargs = False before you make the trainer"
-        )
-        log.warning(
-            "job %r: the loss ignores num_items_in_batch, by which the ranks are weighted, "
-            "so the gradient differs from DDP's: %s",
-            trainer.job,
-            way,
         )
 
 

@@ -35,7 +35,6 @@ class Totals:
 
     Attributes:
         step: The last step in the sums.
-        unlogged: The sum since the last log.
     """
 
     def __init__(self, step: int, tokens: int, flos: float) -> None:
@@ -44,18 +43,30 @@ class Totals:
 
     def save(self) -> list:
         """Returns the state as JSON."""
-        return [self.step, self._steps, float(self._sum), float(self.unlogged), self._tokens, self._flos]
+        return [self.step, self._steps, float(self._sum), float(self._unlogged), self._tokens, self._flos, self._gap]
 
     def load(self, saved: list) -> None:
         """Continues from a result of `save`."""
-        self.step, self._steps, self._sum, self.unlogged, self._tokens, self._flos = saved
+        self.step, self._steps, self._sum, self._unlogged, self._tokens, self._flos = saved[:6]
+        self._gap = sum(saved[6:])  # by how much rank 0's own sum since the last log exceeds that of all ranks
         self._own: dict[int, Any] = {}
         self._latest: dict[int, Row] = {}
 
     @property
     def mean_loss(self) -> Optional[float]:
-        """The mean over all steps, or None if there were none."""
-        return float(self._sum) / self._steps if self._steps else None
+        """The mean over all steps, if there were any. As under DDP, those after the last log cover only rank 0."""
+        return (float(self._sum) + self._gap) / self._steps if self._steps else None
+
+    def take_unlogged(self) -> float:
+        """Returns the sum since the last log, and begins a new one."""
+        unlogged = float(self._unlogged)
+        self._unlogged = self._gap = 0.0
+        return unlogged
+
+    def go_back(self, step: int) -> None:
+        """Continues after an earlier step."""
+        self.step = step
+        self.take_unlogged()
 
     def note_own(self, step: int, loss: Any) -> None:
         """Takes the loss of this process's ranks, which stands in where no rows can be read."""
@@ -68,11 +79,13 @@ class Totals:
         for at in range(self.step + 1, step + 1):
             of_step = [row for _, row in rows if row.step == at]
             if of_step:
-                loss = sum(row.loss * row.weight for row in of_step) / max(1.0, sum(row.weight for row in of_step))
+                total = max(1.0, sum(row.weight for row in of_step))
+                loss = sum(row.loss * row.weight for row in of_step) / total
+                self._gap += of_step[0].loss * of_step[0].weight * len(of_step) / total - loss
             else:
                 loss = self._own[at] if at in self._own else self.mean_loss or 0.0
             self._sum = self._sum + loss
-            self.unlogged = self.unlogged + loss
+            self._unlogged = self._unlogged + loss
             self._steps += 1
         self.step = step
         self._own.clear()

@@ -1,0 +1,71 @@
+"""Gives DDP's gradient both for a loss that is divided by `num_items_in_batch`, and for one that ignores it.
+
+DDP divides by the count of all ranks, which a process cannot wait for. A rank therefore divides by its own count, and
+the job weights it by that. If the loss ignores the count, as T5's does, the ranks must have equal weights instead.
+"""
+
+import contextlib
+from typing import Any, Callable, Optional
+
+import torch
+import transformers
+
+
+class Probe:
+    """Stands in for the count, and notices whether anything is computed with it."""
+
+    def __init__(self, items: torch.Tensor) -> None:
+        calls = self._calls = set[str]()
+
+        class Count(torch.Tensor):
+            @classmethod
+            def __torch_function__(
+                cls, func: Callable, types: object, args: tuple = (), kwargs: Optional[dict] = None
+            ) -> Any:
+                name = getattr(func, "__name__", "")
+                calls.add(name)
+                with torch._C.DisableTorchFunctionSubclass():
+                    out = func(*args, **kwargs or {})
+                    return out.as_subclass(cls) if name == "to" and isinstance(args[0], cls) else out
+
+        self.items = items.as_subclass(Count)
+
+    @property
+    def is_ignored(self) -> bool:
+        """Whether nothing has been computed with the count so far."""
+        return self._calls <= {"to", "__get__"}
+
+
+class TokenCount(transformers.Trainer):
+    """Finds out in a process's first batches which of the two kinds the loss is."""
+
+    _probe: Optional[Probe] = None  # of those batches
+    _job_ranks = 1
+
+    @property
+    def _ignores_count(self) -> bool:
+        return self._probe is not None and self._probe.is_ignored
+
+    def _begin_probe(self, model: torch.nn.Module, inputs: Any, items: torch.Tensor, loop: Any) -> torch.Tensor:
+        """Returns the count for the first batches. A compiled model would be compiled again for the stand-in."""
+        probe = Probe(items)
+        if not any(hasattr(m, "_orig_mod") or m._compiled_call_impl for m in model.modules()):
+            self._probe = probe
+            return probe.items
+        eager = getattr(torch.compiler, "set_stance", lambda _: contextlib.nullcontext())("force_eager")
+        gpus = [self.args.device] if self.args.device.type == "cuda" else []
+        with eager, torch.no_grad(), torch.random.fork_rng(gpus), loop.without_trace():
+            with self.compute_loss_context_manager():
+                self.compute_loss(model.train(), self._prepare_inputs(inputs), num_items_in_batch=probe.items)
+        self._probe = probe
+        return items
+
+    def compute_loss(
+        self, model: Any, inputs: Any, return_outputs: bool = False, num_items_in_batch: Any = None
+    ) -> Any:
+        """Multiplies a loss that ignores the count by the number of ranks, as transformers does under DDP."""
+        result: Any = super().compute_loss(model, inputs, return_outputs, num_items_in_batch)
+        is_passed = num_items_in_batch is not None and (self.model_accepts_loss_kwargs or self.compute_loss_func)
+        if not (is_passed and model.training and self._ignores_count):
+            return result
+        return (result[0] * self._job_ranks, *result[1:]) if return_outputs else result * self._job_ranks
