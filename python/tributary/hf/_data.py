@@ -134,7 +134,7 @@ class TrainingData:
         trainer = self._trainer
         own = self._loader
         if self._sampled is not None:
-            checked = None if self._has_own_order else (own.dataset, trainer._train_batch_size)
+            checked = None if own is None or self._has_own_order else (own.dataset, trainer._train_batch_size)
             return form.sampled(self._sampled, self._first - self._shift, self._seed, checked)
         start = StreamStart()
         if not self._is_former:
