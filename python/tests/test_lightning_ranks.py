@@ -1,5 +1,6 @@
 """Under tributary.lightning, the data, the figures and the callbacks of all ranks are those of DDP's processes."""
 
+import collections
 import contextlib
 import csv
 import importlib.util
@@ -125,12 +126,15 @@ class Ranks(Launch):
 
     def test_figures_cover_all_ranks_also_after_a_restart(self):
         def each(module, x):
+            before[module.global_step].add(float(module.trainer.callback_metrics.get("mean", 0)))
             module.log("mean", x.mean(), on_step=True, on_epoch=True, sync_dist=True)
             module.log("own", x.mean(), on_step=False, on_epoch=True)
             module.total.update(x)
             module.ever.update(x)
             module.log("total", module.total, on_step=False, on_epoch=True)
+            self.assertIn("mean", module.trainer.callback_metrics)
 
+        before = collections.defaultdict(set)  # what the ranks of each step have read
         for crash in 3, 5, None:
             module = Module(each, crash, total=torchmetrics.SumMetric(), ever=torchmetrics.CatMetric())
             self.fit(module, "figures", max_epochs=2, logger=lit.pl.loggers.CSVLogger(self.dir, "log"))
@@ -139,6 +143,7 @@ class Ranks(Launch):
         for name, want in {"mean_step": batches.mean((0, 3)).flatten(), "mean_epoch": batches.mean((0, 2, 3)),
                            "own": batches[0].mean((1, 2)), "total": batches.sum((0, 2, 3))}.items():
             torch.testing.assert_close(torch.tensor([float(row[name]) for row in rows if row[name]]), want, msg=name)
+        self.assertEqual([len(before[step]) for step in (0, 1, 3, 5)], [1] * 4)
         self.assertEqual(module.ever.compute().flatten().tolist(), batches.flatten().tolist())
 
     def test_a_step_without_a_reader_waits_for_no_other_rank(self):

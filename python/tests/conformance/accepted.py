@@ -62,7 +62,8 @@ def unpushed_figures(d, run):
 
 def leaders_metrics(d, run):
     is_of_one_rank = d.field[-1:] == ("total_step",) or not run.options["sync_dist"]
-    return d.role == "other" and d.place in FINAL_HOOKS["lightning"] and d.field[:1] == ("metrics",) and is_of_one_rank
+    is_other_rank = d.role == "other" and d.place in FINAL_HOOKS["lightning"] or d.role == "survivor" and d.place in BATCH_HOOKS
+    return is_other_rank and d.field[:1] == ("metrics",) and is_of_one_rank
 
 
 def on_its_own_disk(d, run):
@@ -212,7 +213,9 @@ ROWS = [
         "A number with `sync_dist=True` covers all ranks from the step's update on. Earlier hooks of that step see their own "
         "rank's number, and so does the progress bar. If a hook stops the training between two accumulated batches, the last "
         "figures lack the other ranks' batches of that step."),
-    Row("lightning", leaders_metrics, "After `fit`, all processes have the leader's metrics, also those that cover only rank 0."),
+    Row("lightning", leaders_metrics,
+        "A metric without `sync_dist` is rank 0's in all processes after `fit`. After a failure, the hooks of another rank's "
+        "batch may also see rank 0's value of the last epoch."),
     Row("lightning", on_its_own_disk,
         "With local disks, each machine prepares the data, and a checkpoint other than the best stays where it was written. "
         "A process that neither trains nor leads, and starts when the others have left, lacks the best one too."),

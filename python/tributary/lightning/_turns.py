@@ -39,6 +39,7 @@ class Turns:
         self._callbacks[".numbers"] = numbers
         self._small = SmallStates()
         self._begun: Optional[dict[str, str]] = None
+        self._metrics: dict = {}  # that callbacks could read when the step began
         self._first: Optional[_Turn] = None
         self._rank = 0
         self._large: Optional[dict[str, Prints]] = None  # of the states that the job lacks
@@ -51,11 +52,14 @@ class Turns:
     def begin(self, rank: int) -> None:
         """Is called before the batches of a rank."""
         self._rank = rank
+        connector = self._trainer._logger_connector
         if self._begun is None:
+            self._metrics = dict(connector._callback_metrics)
             self._begun = self._save()
             self._first = None
         else:
             self._load(self._begun)
+            connector._callback_metrics = dict(self._metrics)
         if self._large is None:
             self._large = self._prints_of(self._callbacks.keys() - self._begun.keys())
 
