@@ -189,6 +189,14 @@ class Ranks(Launch):
         for i, module in enumerate(cases(True).values()):
             self.assertEqual(self.fit(module, f"advised-{i}").global_step, 3)
 
+    def test_a_metric_that_could_not_follow_its_rank_is_not_computed(self):
+        def each(module, x):
+            module.all.update(x.flatten().repeat(30000))
+            module.log("all", module.all, on_step=False, on_epoch=True)
+
+        with self.assertRaisesRegex(tributary.Refused, "states of self.all exceed .*unstored-value"):
+            self.fit(Module(each, all=torchmetrics.CatMetric(sync_on_compute=False)), "unsent")
+
     def test_a_validation_within_a_step_is_refused(self):
         for i, options in enumerate(({"val_check_interval": 0.5}, {"val_check_interval": 2, "check_val_every_n_epoch": None})):
             options.update(accumulate_grad_batches=2, limit_val_batches=1, max_epochs=2)

@@ -25,6 +25,13 @@ KEY = "figures"  # in the notes of each rank
 OWN_RANK = "or give it sync_on_compute=False, so that it covers one rank"
 
 
+def _too_large(name: str) -> str:
+    return (
+        f"the states of {name} exceed the {MOST_BYTES >> 10} KiB that a rank's metrics may have in an epoch: "
+        "let it keep counts, as thresholds=200 does for AUROC"
+    )
+
+
 class Figures:
     """Shows the figures of one rank at a time in the trainer and its metrics. All steps are those of the job.
 
@@ -129,7 +136,7 @@ class Figures:
         metrics = self.metrics.save()
         if len(metrics) > known and self._opt.ranks > 1:
             if name := self.metrics.too_large(metrics, self._epoch_steps):
-                self._refuse_size(name)
+                self._refuse(f"{_too_large(name)}, or give it sync_on_compute=False if each batch's value is enough")
         self._check_collected()
         saved = {"step": self._due.step + 1, "epoch": self._trainer.current_epoch, "sums": self._sums.save()}
         self._pushed[self._rank] = self._opt._loop.notes.of_rank()[KEY] = {**saved, "metrics": metrics}
@@ -263,11 +270,13 @@ class Figures:
                 f"{name} is computed within a training step, which the other ranks have not reported yet: "
                 f"pass the metric to self.log, or compute it in on_train_batch_end, {OWN_RANK}"
             )
-        if name and name in self.metrics.lost and metric.sync_on_compute and not self._in_forward:
-            self._refuse_size(name)
-        if not name or not combines or name not in self.metrics.trained or metric._is_synced:
+        states = None
+        if name and not self._in_forward and not metric._is_synced and name in self.metrics.trained:
+            states = self._states_of_all(name) if combines else None
+            if name in self.metrics.lost or combines and states is None:
+                self._opt._refuse("unstored-value", f"job {self._opt.job!r}: {_too_large(name)}")
+        if states is None:
             return own(metric, *args, should_sync=should_sync, **options)
-        states = self._states_of_all(name) or self._refuse_size(name)
         vars(metric).update(states, _cache=metric.metric_state, _is_synced=True)
 
     def _forward(self, own: Callable, /, *args: Any, **kwargs: Any) -> Any:
@@ -296,12 +305,6 @@ class Figures:
     def _check_collected(self) -> None:
         if self._collected and (text := self._collected.finding()):
             self._refuse(text)
-
-    def _refuse_size(self, name: str) -> NoReturn:
-        self._refuse(
-            f"the states of {name} exceed the {MOST_BYTES >> 10} KiB that a rank's metrics may have in an epoch: "
-            f"let it keep counts, as thresholds=200 does for AUROC, {OWN_RANK}"
-        )
 
     def _refuse(self, text: str) -> NoReturn:
         self._opt._refuse.stop()

@@ -60,7 +60,7 @@ class RankMetrics:
 
     Attributes:
         trained: The names of those that training batches update.
-        lost: The names of those that lack the states of earlier steps.
+        lost: The names of those whose states could not travel, and so are not those of the rank.
     """
 
     def __init__(self, trainer: Any) -> None:
@@ -121,12 +121,15 @@ class RankMetrics:
             count, states = saved.get(name, (0, None))
             if states is None and count:
                 self.lost.add(name)
+                continue
+            if states is not None and states.keys() != metric._defaults.keys():  # The script has changed the metric.
+                count, states = 0, None
             vars(metric).update(_copy(states or metric._defaults, metric.device), _update_count=count, _computed=None)
 
     def combined(self, name: str, ranks: list[dict]) -> dict:
         """Returns the states from which DDP computes a metric, for those of some ranks."""
         metric = self.by_name[name]
-        parts = [_copy(states, metric.device) for states in ranks]
+        parts = [_copy(states, metric.device) for states in ranks if states.keys() == metric._defaults.keys()]
         combined = {}
         for state, reduce in metric._reductions.items():
             values: Any = [t for part in parts for t in _tensors_in(part[state])]
