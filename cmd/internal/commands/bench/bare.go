@@ -37,8 +37,8 @@ func (c *benchBareCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	m := worker.Measured{Steps: uint64(len(took) - c.Warmup)}
-	for _, d := range took[c.Warmup:] {
+	m := worker.Measured{Steps: uint64(len(took) - c.Warmup), Took: took[c.Warmup:]}
+	for _, d := range m.Took {
 		m.Wall += d
 	}
 	m.Since = time.Now().Add(-m.Wall)

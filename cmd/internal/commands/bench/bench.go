@@ -22,6 +22,7 @@ import (
 
 	"tributary/cluster"
 	"tributary/cmd/internal/commands/bench/compare"
+	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/proc"
@@ -104,7 +105,8 @@ type stepResult struct {
 	CPU         float64 `json:"cpu_ms"`           // the CPU time of all processes in the measured steps; 0 if unknown
 	Extra       float64 `json:"sent_over_needed"` // the tensor bytes that were sent, divided by the bytes that the steps need
 
-	ratios []pair // comparisons with the other transports of the same interleaved runs
+	median float64 // of the workers' steps
+	ratios []pair  // comparisons with the other transports of the same interleaved runs
 }
 
 // Run prints one line for each size and number of workers.
@@ -161,6 +163,7 @@ func printSteps(all []stepResult) error {
 }
 
 // medians measures all transports in alternating runs, and returns for each the run with the median step time.
+// A run counts with its median step.
 func (c *benchStepCmd) medians(ctx context.Context, params, workers int) ([]stepResult, error) {
 	ways, err := c.ways()
 	if err != nil {
@@ -180,6 +183,7 @@ func (c *benchStepCmd) medians(ctx context.Context, params, workers int) ([]step
 			if err != nil {
 				return nil, err
 			}
+			r.setStep(r.median)
 			runs[i] = append(runs[i], r)
 		}
 	}
@@ -410,7 +414,11 @@ func extra(rec *job.Record, made uint64, workers []worker.Measured, totals []clu
 func summarize(params, workers, servers int, steps uint64, ms []worker.Measured, totals []cluster.ShardStats) stepResult {
 	r := stepResult{Params: params, Workers: workers, Servers: servers, Steps: ms[0].Steps}
 	n := float64(len(ms))
+	var took []float64
 	for _, m := range ms {
+		for _, d := range m.Took {
+			took = append(took, 1e3*d.Seconds())
+		}
 		per := 1e-6 / float64(m.Steps)
 		r.Step += float64(m.Wall) * per / n
 		r.Encode += float64(m.Encode) * per / n
@@ -426,9 +434,17 @@ func summarize(params, workers, servers int, steps uint64, ms []worker.Measured,
 	if applied > 0 {
 		r.Wait = skew / applied
 	}
-	r.StepsPerSec, r.P99 = 1e3/r.Step, p99(ms[0].Took)
-	r.Wire = max(0, r.Step-r.Encode-r.Decode-r.Update-r.Wait)
+	r.setStep(r.Step)
+	if r.P99, r.median = p99(ms[0].Took), r.Step; len(took) > 0 {
+		r.median = stats.Median(took)
+	}
 	return r
+}
+
+// setStep sets the time of a step, and what follows from it.
+func (r *stepResult) setStep(ms float64) {
+	r.Step, r.StepsPerSec = ms, 1e3/ms
+	r.Wire = max(0, ms-r.Encode-r.Decode-r.Update-r.Wait)
 }
 
 // procs is a group of child processes that run this program and are killed together.
