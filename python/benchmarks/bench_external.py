@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 import bench_machines
 import machines_script
+import tensors
 import testbed
 from switch import Switch, address
 
@@ -57,7 +58,7 @@ def train(parameters: int, rule: str, replicas: int) -> None:
     import tributary
 
     model = machines_script.sleeping_model(parameters, 0)
-    optimizer = torch.optim.AdamW(model.parameters())
+    optimizer = torch.optim.AdamW(model.parameters(), tensors.RATE)
     opt = tributary.wrap(model, optimizer, steps=10**5, rule=rule if rule == "external" else None, replicas=replicas)
     while not opt.ended:
         if opt.unit[0] == 0:

@@ -14,6 +14,7 @@ import re
 import time
 from typing import Any, Callable
 
+import tensors
 import testbed
 import torch
 import tributary
@@ -22,34 +23,37 @@ from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_
 
 LAYERS, WIDTH = 2, 1000
 COMPUTE = 0.3  # seconds of one worker in one step
-WARMUP, MEASURED = 3, 25  # steps
+WARMUP, MEASURED = 5, 25  # steps
 INNER_STEPS, WARMUP_ROUNDS, MEASURED_ROUNDS = 30, 2, 2  # for DiLoCo and local SGD
 
 
 class SleepingLayer(torch.autograd.Function):
-    """Takes a third of its time forwards and the rest backwards, and returns a given gradient."""
+    """Takes a third of its time forwards and the rest backwards, and then draws a gradient."""
 
     @staticmethod
-    def forward(ctx: Any, x: torch.Tensor, weight: torch.Tensor, grad: torch.Tensor, seconds: float) -> torch.Tensor:
-        ctx.grad, ctx.seconds = grad, seconds
+    def forward(ctx: Any, x: torch.Tensor, weight: torch.Tensor, gradients: Any, seconds: float) -> torch.Tensor:
+        ctx.weight, ctx.gradients, ctx.seconds = weight, gradients, seconds
         time.sleep(seconds / 3)
         return x.clone()
 
     @staticmethod
     def backward(ctx: Any, *outer: torch.Tensor) -> tuple:
-        time.sleep(2 * ctx.seconds / 3)
-        return outer[0], ctx.grad.clone(), None, None
+        due = time.monotonic() + 2 * ctx.seconds / 3
+        gradient = torch.from_numpy(ctx.gradients.draw()).to(ctx.weight.dtype).view_as(ctx.weight)
+        time.sleep(max(0, due - time.monotonic()))
+        return outer[0], gradient, None, None
 
 
 class Model(torch.nn.Module):
     def __init__(self, seconds: float = COMPUTE) -> None:
         super().__init__()
-        self.weights = torch.nn.ParameterList(torch.full((WIDTH, WIDTH), 0.01) for _ in range(LAYERS))
-        self.noise, self.seconds = torch.randn(WIDTH, WIDTH), seconds
+        initial = tensors.weights(LAYERS * WIDTH**2).reshape(LAYERS, WIDTH, WIDTH)
+        self.weights = torch.nn.ParameterList(torch.tensor(w) for w in initial)
+        self.gradients, self.seconds = tensors.Gradients(WIDTH**2), seconds
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         for weight in self.weights:
-            x = SleepingLayer.apply(x, weight, self.noise, self.seconds / LAYERS)
+            x = SleepingLayer.apply(x, weight, self.gradients, self.seconds / LAYERS)
         return x.sum()
 
 
@@ -97,7 +101,7 @@ def synchronous(site: int, ranks: int = 2, settings: dict | None = None, **optio
     model = Model(COMPUTE / batches)
     settings = {"workers": 2, "checkpoint": {"every": 0}, **(settings or {})}
     optimizer = tributary.Optimizer(
-        model, "job", rule="sgd", lr=1e-4, steps=10**5, ranks=ranks, settings=settings, **options
+        model, "job", rule="adamw", lr=tensors.RATE, steps=10**5, ranks=ranks, settings=settings, **options
     )
     return lambda: train(model, optimizer, batches) / batches
 

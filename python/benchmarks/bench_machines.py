@@ -2,8 +2,8 @@
 
     python python/benchmarks/bench_machines.py [--turns 3] [ROW[:VARIANT] ...]
 
-Machines are network namespaces, and compute is a sleep. Each turn starts all processes anew. Tributary has TLS and the
-defaults of --machines. NCCL and RDMA are not measured.
+Machines are network namespaces, compute is a sleep, and the tensors are those of tensors.py. Each turn starts all
+processes anew. Tributary has TLS and the defaults of --machines. NCCL and RDMA are not measured.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ import spot
 import testbed
 from switch import Switch, address
 
-WARMUP, MEASURED = 2, 10  # steps
+WARMUP, MEASURED = 4, 10  # steps; weights are coded against their bases from the third on
 PATIENCE = 120  # seconds for one step, or for the start
 
 
@@ -92,6 +92,8 @@ ROWS = {
     "bf16:default": Row(BFLOAT16, options=UNTIMED, steps=25),
     "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=25),
     "bf16:external": Row(BFLOAT16, options={**UNTIMED, "rule": "external"}, steps=25),
+    "bf16:single": Row(BFLOAT16, options=UNTIMED, flags=ONE_REPLICA, steps=25),
+    "bf16:8": Row(dataclasses.replace(BFLOAT16, machines=8), options=UNTIMED, steps=25),
     "4x4": Row(Setting(4, 4), steps=25),
     "4x4+4": Row(Setting(4, 4), spares=4, steps=25),
     "4x1+4": Row(Setting(4, 1), spares=4),
@@ -103,8 +105,8 @@ ROWS = {
     "rare-clip:40M": never_clipped(Setting(4, 1, mbit=200, parameters=40 * 10**6), spares=4),
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
-    "external:overlap": Row(COMPUTING, options=EXTERNAL, warmup=3),
-    "external:clip": Row(COMPUTING, options={**EXTERNAL, "clip": 1.0}, warmup=3),
+    "external:overlap": Row(COMPUTING, options=EXTERNAL),
+    "external:clip": Row(COMPUTING, options={**EXTERNAL, "clip": 1.0}),
     "limit:tls": Row(LIMITED, options=NO_CHECKPOINTS, flags=ONE_REPLICA),
     "limit:tls-clip": Row(LIMITED, options={**NO_CHECKPOINTS, "clip": 1.0}, flags=ONE_REPLICA),
     "limit:trusted": Row(LIMITED, options=NO_CHECKPOINTS, flags=TRUSTED),

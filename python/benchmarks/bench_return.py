@@ -36,20 +36,19 @@ class Batch(NamedTuple):
 
 def train(parameters: int, compute: float, settings: dict) -> None:
     """Appends a line to the file `batches` whenever it begins a batch."""
-    import numpy
+    import tensors
     import tributary
 
-    gradient = numpy.random.default_rng().random(parameters, numpy.float32)
-    model = {"w": numpy.zeros_like(gradient)}
-    with tributary.join("job", model, rule="adamw", lr=1e-4, steps=10**5, settings=settings) as session:
+    gradients, model = tensors.Gradients(parameters), {"w": tensors.weights(parameters)}
+    gradient = gradients.draw()
+    with tributary.join("job", model, rule="adamw", lr=tensors.RATE, steps=10**5, settings=settings) as session:
         while True:
             work = session.pull()
             for rank in work.ranks:
                 with open("batches", "a") as log:
                     log.write(json.dumps([time.time(), socket.gethostname(), work.step, rank]) + "\n")
                 time.sleep(compute)
-                gradient[::1024] = rank  # Equal gradients of two ranks would cause a warning.
-                session.push(rank, {"w": gradient})
+                session.push(rank, {"w": gradients.draw(gradient)})
 
 
 class Trial:

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy
+import tensors
 import tributary
 
 LAYERS = 16
-JOB: dict[str, Any] = dict(rule="sgd", lr=1e-4, steps=10**5)
+JOB: dict[str, Any] = dict(rule="adamw", lr=tensors.RATE, steps=10**5)
 
 
 def begin_step(folder: Path) -> None:
@@ -23,18 +24,18 @@ def sleeping_model(parameters: int, backward: float, bfloat16: bool = False) -> 
     import torch
     from bench_links import SleepingLayer
 
-    torch.seed()
-    noise = torch.randn(parameters // LAYERS, dtype=torch.bfloat16 if bfloat16 else torch.float32)
+    initial = torch.from_numpy(tensors.weights(parameters)).to(torch.bfloat16 if bfloat16 else torch.float32)
+    gradients = tensors.Gradients(parameters // LAYERS)
 
     class Model(torch.nn.Module):
         def __init__(self) -> None:
             super().__init__()
-            self.weights = torch.nn.ParameterList(torch.zeros_like(noise) for _ in range(LAYERS))
+            self.weights = torch.nn.ParameterList(layer.clone() for layer in initial.chunk(LAYERS))
 
         def forward(self) -> torch.Tensor:
             x = torch.ones(1)
             for weight in self.weights:
-                x = SleepingLayer.apply(x, weight, noise, 1.5 * backward / LAYERS)
+                x = SleepingLayer.apply(x, weight, gradients, 1.5 * backward / LAYERS)
             return x.sum()
 
     return Model()
@@ -77,7 +78,8 @@ def train_with_overlap(folder: Path, parameters: int, backward: float, options: 
     if bfloat16 or options.get("rule") == "external":
         import torch
 
-        optimizer = tributary.wrap(model, torch.optim.AdamW(model.parameters()), "job", steps=JOB["steps"], **options)
+        adamw = torch.optim.AdamW(model.parameters(), tensors.RATE)
+        optimizer = tributary.wrap(model, adamw, "job", steps=JOB["steps"], **options)
     else:
         optimizer = tributary.Optimizer(model, "job", overlap=True, **{**JOB, **options})
     while not optimizer.ended:
@@ -90,19 +92,19 @@ def train_with_overlap(folder: Path, parameters: int, backward: float, options: 
 
 def only_communicate(folder: Path, parameters: int, options: dict) -> None:
     """Needs no torch, which many processes take minutes to import on a few cores."""
-    gradient = numpy.random.default_rng().random(parameters, numpy.float32)
-    with tributary.join("job", {"w": numpy.zeros_like(gradient)}, **{**JOB, **options}) as session:
+    gradients = tensors.Gradients(parameters)
+    gradient = gradients.draw()
+    with tributary.join("job", {"w": tensors.weights(parameters)}, **{**JOB, **options}) as session:
         while True:
             for rank in session.pull().ranks:
                 if rank == 0:
                     begin_step(folder)
-                gradient[::1024] = rank  # Equal gradients of two ranks would cause a warning.
-                session.push(rank, {"w": gradient})
+                session.push(rank, {"w": gradients.draw(gradient)})
 
 
 def train_nodes(folder: Path, parameters: int, options: dict) -> None:
-    """Runs nodes that only change a few values. A round counts as a step."""
-    initial = numpy.random.default_rng(0).random(parameters, numpy.float32)
+    """Runs nodes whose rounds move the weights about as far as a step of AdamW. A round counts as a step."""
+    gradients = tensors.Gradients(parameters)
 
     class Node:
         def __init__(self, number: int) -> None:
@@ -111,10 +113,10 @@ def train_nodes(folder: Path, parameters: int, options: dict) -> None:
         def fit(self, arrays: list, config: dict) -> tuple[list, int, dict]:
             if self.number == 0:
                 begin_step(folder)
-            arrays[0][::1024] += 1 + self.number  # An unchanged state would not be sent.
+            arrays[0] -= numpy.float32(250 * tensors.RATE) * gradients.draw()
             return arrays, 1, {}
 
-    tributary.run_nodes(Node, initial_parameters=[initial], **options)
+    tributary.run_nodes(Node, initial_parameters=[tensors.weights(parameters)], **options)
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ import time
 from statistics import median
 from typing import NamedTuple
 
+import tensors
 import testbed
 import tributary
 from machines_script import sleeping_model
@@ -100,7 +101,7 @@ def run(names: list[str], turns: int) -> None:
 
 def train() -> None:
     model = sleeping_model(PARAMETERS, BACKWARD)
-    optimizer = tributary.Optimizer(model, "job", overlap=True, rule="adamw", lr=1e-4, steps=10**5)
+    optimizer = tributary.Optimizer(model, "job", overlap=True, rule="adamw", lr=tensors.RATE, steps=10**5)
     while not optimizer.ended:
         rank, step = optimizer.unit
         with open("batches", "a") as log:

@@ -65,25 +65,25 @@ def under_torchrun(save_after: float) -> None:
 def under_tributary(settings: dict, bundle: int, bfloat16: bool) -> None:
     """Trains with `bundle` ranks for each machine, which together take as long as one batch under torchrun."""
     import numpy
+    import tensors
     import tributary
 
     finish_loading()
-    gradient = numpy.random.default_rng().random(PARAMETERS, numpy.float32)
-    model = {"w": numpy.zeros_like(gradient)}
+    gradients, model = tensors.Gradients(PARAMETERS), {"w": tensors.weights(PARAMETERS)}
+    kept_bits = numpy.uint32(0xFFFF0000 if bfloat16 else 0xFFFFFFFF)
     settings = {"chunks": 2 * MACHINES, **settings}  # Few shards save the CPU time that all variants share.
     types = {}
     if bfloat16:  # The session describes its model as `wrap` would. Importing torch would slow the other variants.
         types["bfloat16"] = ["w"]
-        gradient = (gradient.view(numpy.uint32) & 0xFFFF0000).view(numpy.float32)
-    with tributary.join("job", model, rule="adamw", lr=1e-4, steps=10**5, settings=settings, _open=types) as session:
+    job: dict = dict(rule="adamw", lr=tensors.RATE, steps=10**5, settings=settings)
+    with tributary.join("job", model, **job, _open=types) as session:
         while True:
             work = session.pull()
             for rank in work.ranks:
                 if rank == 0:
                     note(work.step)
                 time.sleep(COMPUTE / bundle)
-                gradient[::1024] = rank  # Equal gradients of two ranks would cause a warning.
-                session.push(rank, {"w": gradient})
+                session.push(rank, {"w": (gradients.draw().view(numpy.uint32) & kept_bits).view(numpy.float32)})
 
 
 if __name__ == "__main__":
