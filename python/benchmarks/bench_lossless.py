@@ -45,7 +45,9 @@ def pretrained(dtype: torch.dtype) -> tuple[torch.nn.Module, Callable[[], torch.
 
 def counters() -> list[float]:
     """Returns the bytes that the server has received and sent."""
-    text = urllib.request.urlopen(urllib.request.Request(f"http://{HTTP}/metrics", headers={"Authorization": "Bearer t"}))
+    text = urllib.request.urlopen(
+        urllib.request.Request(f"http://{HTTP}/metrics", headers={"Authorization": "Bearer t"})
+    )
     return [float(x) for x in re.findall(r"(?m)^tributary_(?:received|sent)_bytes_total (.*)", text.read().decode())]
 
 
