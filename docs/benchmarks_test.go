@@ -87,7 +87,7 @@ func (m *measurements) headline() string {
 		speed := m.values(row, baseline+" step").over(m.values(row, ours+" step"))
 		t.add(setting+"; "+m.model(row), baselineWhat, fmt.Sprintf("%.2f", speed.median()))
 	}
-	add("4 machines without failures", "machines:overlap", "overlap", "ddp", "DDP")
+	add("4 machines without failures, in bfloat16", "machines:bf16:default", "bf16:default", "ddp", "DDP")
 	preempted := fmt.Sprintf("one of 4 machines loses power every %g minutes; %s", m.setting("losses", "period")/60, m.model("losses"))
 	t.add(preempted, "DDP without failures", fmt.Sprintf("%.2f", m.keptShares("spot:default").mean()))
 	t.add("elastic torchrun under those failures", "DDP without failures", fmt.Sprintf("%.2f", m.keptShares(fairTorchrun).mean()))
@@ -134,6 +134,7 @@ func (m *measurements) machines() string {
 		t.add("`"+name+"`", setting, len(ours), ours, ddp, ddp.over(ours), m.values(row, name+" busiest"), m.values(row, "ddp busiest"))
 	}
 	add("bf16:default", "bf16:default", "[bfloat16](#models-in-bfloat16) on 4 machines of 2 processes")
+	add("bf16:default", "bf16:single", "as `bf16:default`, with `--replicas 1`")
 	add("bf16:default", "bf16:clip", "as `bf16:default`, and `clip=` shortens every gradient")
 	add("bf16:default", "bf16:external", "as `bf16:default`, with AdamW in the workers")
 	add("4x4", "4x4", "4 machines of 4 processes")
