@@ -1,6 +1,7 @@
 """Code around step() means what it does under DDP: clipping, writes to weights, and tensors that take turns."""
 
 import copy
+import subprocess
 import unittest
 
 import torch
@@ -8,7 +9,7 @@ from torch import optim
 from torch.nn.utils import clip_grad_norm_, clip_grad_value_
 
 import tributary
-from cluster import HANG_SECONDS
+from cluster import HANG_SECONDS, PS
 from own_optimizers import Layers, weights
 from test_epochs import side_by_side
 from test_external import STEPS, WithFaults
@@ -274,6 +275,11 @@ class Timing(Loops):
         self.train(after=decay)
         self.assertRaisesRegex(tributary.Refused, "after the last step: save", tributary.export, file, self.job, nats=self.cluster.nats)
         self.assertEqual(tributary.export(file, self.job, nats=self.cluster.nats, allow="last-write"), STEPS)
+        self.assertRaisesRegex(tributary.Refused, "after the last step: save", tributary.load, self.job, scaled(), nats=self.cluster.nats)
+        self.assertEqual(tributary.load(self.job, scaled(), nats=self.cluster.nats, allow="last-write"), STEPS)
+        command = [PS, "model", self.job, "-o", file, "--nats", self.cluster.nats]
+        self.assertRegex(subprocess.run(command, capture_output=True, text=True).stderr, "after the last step: .* pass --allow last-write")
+        subprocess.run([*command, "--allow", "last-write"], capture_output=True, check=True)
         self.assertRaisesRegex(tributary.Refused, "repeat the write after the loop", self.train, after=decay)
 
     def test_data_acts_as_before_under_compile(self):

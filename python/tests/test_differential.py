@@ -30,6 +30,7 @@ import keepers
 import tributary
 from cluster import LONG, SOAK, Cluster, until
 from tributary._wrap import wrapping  # noqa: F401 (the forked processes must not import it each)
+from tributary._launch.last_leader import LastLead
 
 torch.set_num_threads(1)
 optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds
@@ -211,6 +212,8 @@ class Run:
             os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
             if not first:
                 os.environ["TRIBUTARY_RUN_RESTARTED"] = "1"
+                # A launcher tells a process that comes after the end that another one has led and saved.
+                LastLead._was_led_elsewhere = lambda _: bool(self.read("result"))
             if self.drill:
                 os.environ["TRIBUTARY_LOCAL_WORLD_SIZE"] = str(self.processes)
                 os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})

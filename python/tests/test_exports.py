@@ -17,6 +17,7 @@ import tributary
 from cluster import until
 from test_embeddings import Case, Net, exported, plain_step
 from tributary._base import scratch
+from tributary._base.findings import Refusals
 from tributary._launch.exporting import temporary_export
 from tributary._tables import row_files
 from tributary._tables.exported import map_tensors
@@ -158,7 +159,7 @@ class Exports(Case):
         opt.close()
         with mock.patch.object(row_files, "write_table", side_effect=AssertionError("only the creator copies its rows")):
             self.join(table(), job=opt.job, steps=9, settings={"checkpoint": {"every": 1}})
-        with self.assertRaisesRegex(tributary.TributaryError, "cannot export job 'absent': .*no "), temporary_export("absent", {}):
+        with self.assertRaisesRegex(tributary.TributaryError, "cannot export job 'absent': .*no "), temporary_export("absent", {}, Refusals()):
             pass
 
     def test_available_memory_is_within_the_limits_of_cgroups(self):

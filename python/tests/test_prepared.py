@@ -131,12 +131,12 @@ class Prepared(Jobs):
             ("optimizers", self.fabric.setup_optimizers, lambda: self.fabric.is_global_zero),
         ):
             opt = self.job(name, model)
-            self.assertTrue(is_main() or name == "optimizers")
+            self.assertTrue(is_main())
             with mock.patch.object(tributary.Optimizer, "leads", False):
                 prepare(opt)
-            self.assertFalse(is_main(), name)
+                self.assertFalse(is_main(), name)
+            self.assertTrue(is_main())
             opt.close()
-            self.addCleanup(lambda: setattr(importlib.import_module("lightning_fabric.utilities.rank_zero").rank_zero_only, "rank", 0))
 
     def test_lead_still_chooses_the_folder_and_the_job(self):
         folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))

@@ -36,6 +36,15 @@ class Shadow(unittest.TestCase):
         self.addCleanup(opt.close)
         return opt
 
+    def test_follower_with_other_frozen_layers(self) -> None:
+        model = network()
+        model[0].requires_grad_(False)
+        self.optimizer(model, settings={"publish": True})
+        tributary.follow(network().bfloat16(), "job", nats=self.cluster.nats).close()
+        with self.assertRaisesRegex(tributary.Refused, "began with other values of the frozen 0.bias"):
+            tributary.follow(network(2), "job", nats=self.cluster.nats)
+        tributary.follow(network(2), "job", nats=self.cluster.nats, allow="other-weights").close()
+
     def test_reference_and_follower(self) -> None:
         """Both have the model of the last move, buffers included."""
         model, other = network(), network(2).requires_grad_(False)

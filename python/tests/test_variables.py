@@ -417,10 +417,86 @@ class Refusals(Scripts):
             ("if step == 0: scale = [2]\nstep += 1\nx *= scale[0]", "keeps step, so a restarted process would lack the scale"),
             ("if step == 0: first = x.shape; str(first)\nstep += 1", ""),
             ("if i / 2 > best:\n    best = i / 2\n    state = model.state_dict()\n    str(state)", ""),
+            ("if step == 10: scale = [2]\nstep += 1\nx *= scale[0]", "keeps step, so a restarted process would lack the scale"),
+            ("if epoch == limit: scale = [2]\nx *= scale[0]", "keeps epoch, so a restarted process would lack the scale"),
+            ("if opt.version + 1 == 9: model.frozen = True", "would lack the frozen"),
+            ("if step >= 10: scale = [2]\nstep += 1\nx *= scale[0]", ""),
+            ("if epoch == 10: best = 0.5\nx *= best", ""),
+            ("step += 1\nif step == 99: done = True\nif done: break", ""),
+            ("if epoch == 0: scale = [2]\nelse: scale = [3]\nx *= scale[0]", ""),
+            ("if epoch == 99: path = 'last'", ""),
+            ("if i / 2 > best:\n    best = i / 2\n    scale = {'at': i}", "keeps best, so a restarted process would lack the scale"),
+            ("if i / 2 > best:\n    best = i / 2\n    path = DATA", "keeps best, so a restarted process would lack the path"),
+            ("if i / 2 > best:\n    best = i / 2\n    path = i\n    done = True", ""),
+            ("if i / 2 > best:\n    best = i / 2\n    saved = {'at': i}", ""),
+            ("_, h = x, h.detach()\n_, h = torch.var_mean(h + x)", "the h of"),
+            ("h = x\n_, h = x, h.detach()\n_, h = torch.var_mean(h + x)", ""),
         ]):
             with self.subTest(body):
-                message = self.refusal(f"{body}\n{self.STEP}", job, before="best, step, path = 0.0, 0, None", after="str(path)")
+                before = "best, step, path, scale, limit, done, h = 0.0, 0, None, [1], 7, False, torch.zeros(1)"
+                message = self.refusal(f"{body}\n{self.STEP}", job, before=before, after="saved = 1\nstr((path, scale, done, saved))")
                 self.assertTrue(text in message if text else not message, message)
+
+    def test_what_store_keeps_is_not_lost(self):
+        state = {"phase": "first", "best": {}}
+        body = f"if epoch == 9: state['phase'] = 'last'\nstr(state['phase'])\n{self.STEP}"
+        with mock.patch("builtins.state", state, create=True):
+            self.assertEqual(self.refusal(body, "stored", before="state = state", store=state), "")
+            self.assertIn("would lack the phase", self.refusal(body, "plain", before="state = state"))
+
+
+class Unkept(Jobs):
+    def test_a_finished_job_gives_the_numbers_of_its_last_step(self):
+        def script(**options):
+            model, best = network(), 0.0
+            opt = self.wrap(model, steps=12, ranks=2, **options)
+            for epoch, batches in opt.epochs(DATA, 4, seed=0):
+                for x, _ in batches:
+                    self.turn(opt, model, x)
+                if SCORES[epoch] > best:
+                    best, best_epoch = SCORES[epoch], epoch
+            return best, best_epoch
+
+        with warnings():
+            self.assertEqual(script(), (0.9, 1))
+            self.assertRaisesRegex(tributary.Refused, "has finished without this process, so best lacks", script)
+            self.assertEqual(script(allow="lost-with-number"), (0.9, 1))
+            with mock.patch.dict("os.environ", TRIBUTARY_ACCEPT_RESULT="1"):
+                self.assertEqual(script(), (0.9, 1))
+
+    def test_numbers_that_steer_diloco(self):
+        def warms_up(sync, inner, model):
+            step = 0
+            for x, _ in sync.loader(DATA, **size):
+                factor = min(1, step / 4)
+                inner.param_groups[0]["lr"] = 0.1 * factor
+                self.turn(inner, model, x)
+                step += 1
+
+        def saves(sync, inner, model):
+            best = 0.0
+            for x, _ in sync.loader(DATA, **size):
+                self.turn(inner, model, x)
+                if sync.progress > best:
+                    best = sync.progress
+                    torch.save(model.state_dict(), io.BytesIO())
+
+        def counts(sync, inner, model):
+            step = 0
+            for x, _ in sync.loader(DATA, **size):
+                inner.param_groups[0]["lr"] = 0.1 * (1 - sync.progress)
+                self.turn(inner, model, x)
+                step += 1
+
+        for form, size in ({}, {"batch_size": 4}), ({"fragments": 1}, {"global_batch": 4}):
+            for loop, name in (warms_up, "step"), (saves, "best"), (counts, ""):
+                model = network()
+                inner = torch.optim.SGD(model.parameters(), lr=0.1)
+                job = f"{loop.__name__}-{len(form)}"
+                sync = tributary.DiLoCo(model, inner, job, every=2, steps=2, ranks=1, nats=self.cluster.nats, **form)
+                refused = self.assertRaisesRegex(tributary.Refused, f"would reset the {name} of") if name else contextlib.nullcontext()
+                with self.subTest(job), contextlib.closing(sync), refused:
+                    loop(sync, inner, model)
 
 
 if __name__ == "__main__":

@@ -315,12 +315,15 @@ class Wrap(unittest.TestCase):
         model = Net()
         with self.assertRaisesRegex(tributary.Invalid, "has no length.*steps="):
             self.wrap(model, optim.AdamW(model.parameters()), steps=None)
-        with self.assertLogs("tributary", "WARNING") as logs:
-            opt = self.wrap(model, optim.AdamW(model.parameters()), steps=1)
+        opt = self.wrap(model, optim.AdamW(model.parameters()), steps=1)
+        train(model, opt)
+        self.assertRaisesRegex(tributary.Refused, "has finished its 1 steps, and the loop goes on", opt.step)
+        train(model, self.wrap(model, optim.AdamW(model.parameters()), "resumed", steps=1))
+        with self.assertLogs("tributary", "WARNING") as logs:  # A restarted loop may count from 0.
+            opt = self.wrap(model, optim.AdamW(model.parameters()), "resumed", steps=2)
             train(model, opt)
             opt.step()
-        [finished] = [line for line in logs.output if "steps=" in line]
-        self.assertIn("has finished its 1 steps", finished)
+        self.assertIn("step() changes nothing", logs.output[-1])
 
     def test_finished_job(self):
         model, late = Net(), Net()

@@ -8,9 +8,12 @@ from typing import Iterator, Optional
 import numpy as np
 import torch
 
+from ._base.findings import Allow, Refusals
 from ._base.guard import guarded
 from ._launch.exporting import temporary_export
+from ._launch.final_model import refuse_other_model
 from ._checks.training.changes import followed
+from ._checks.training.frozen_samples import other_frozen
 from ._loop.sharded import StandIn, fill, refuse_sharded, sharded_site
 from ._loop.store import OUTSIDE
 from ._tables.exported import ALL_DTYPES, ModelFile, StoredRows, table_names
@@ -97,10 +100,11 @@ class Follower:
 
 
 def follow(model: Optional[torch.nn.Module], job: str, *, shadow: bool = False, nats: Optional[str] = None, join: Optional[str] = None,
-           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> Follower:
+           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None, allow: Allow = None) -> Follower:
     """Puts the latest version of a job into a model, now and with every `update()`. A job with `publish` gives its parameters in bfloat16,
     by deltas; with `shadow=True`, or without `publish`, it gives its shadow (optimizer.shadow). If `model` is None, `tensors()` has the values.
     The process serves no rank, the job never waits for it, and a worker's file is enough as `creds`."""
+    refuse = Refusals(allow)
     model = None if model is None else unwrap(model)
     if model is not None:
         refuse_sharded(model, "follow", "give it a whole model, or read the job's parameters with load")
@@ -113,6 +117,9 @@ def follow(model: Optional[torch.nn.Module], job: str, *, shadow: bool = False, 
             pass
         if model is not None:
             _warn_of_extra_layers(model, job, {own_name(name) for name in follower._tensors or ()})
+            if name := other_frozen(model, worker.ask("describe", name=job).get("frozen_digests", {})):
+                refuse("other-weights", f"job {job!r} began with other values of the frozen {name} than this model has: "
+                                        "load the workers' frozen layers, or draw them with their seed")
     except BaseException:
         worker.close()
         raise
@@ -120,27 +127,28 @@ def follow(model: Optional[torch.nn.Module], job: str, *, shadow: bool = False, 
 
 
 def load(job: str, model: torch.nn.Module, *, nats: Optional[str] = None, join: Optional[str] = None,
-         token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> int:
+         token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None, allow: Allow = None) -> int:
     """Puts a job's newest parameters into a model without joining, and returns its step. Its embedding modules then read the job's tables.
     Of a running or halted job it reads the latest checkpoint, with all rows, through a temporary file; a DiLoCo job gives its latest
     parameters. `creds` must be an administrator's file. For a model under fully_shard, all processes of its group call this together."""
     if not isinstance(job, str):
         raise TypeError("load wants the job's name first: tributary.load(job, model)")
     connection = dict(nats=nats, join=join, token=token, creds=creds, ca=ca)
-    return fill(sharded_site(unwrap(model)), unwrap(model), lambda whole: _load(job, whole, connection))
+    return fill(sharded_site(unwrap(model)), unwrap(model), lambda whole: _load(job, whole, connection, Refusals(allow)))
 
 
-def _load(job: str, model: torch.nn.Module, connection: dict) -> int:
+def _load(job: str, model: torch.nn.Module, connection: dict, refuse: Refusals) -> int:
+    refuse_other_model(job, connection, refuse)
     try:
-        return read_model(job, model, connection)
+        return read_model(job, model, connection, refuse=refuse)
     except (Running, Halted):
         pass
-    return _read_checkpoint(job, unwrap(model), connection)
+    return _read_checkpoint(job, unwrap(model), connection, refuse)
 
 
-def _read_checkpoint(job: str, model: torch.nn.Module, connection: dict) -> int:
+def _read_checkpoint(job: str, model: torch.nn.Module, connection: dict, refuse: Refusals) -> int:
     """Implements `load` for a job whose shards cannot send one step of the model."""
-    with temporary_export(job, connection) as (file, step):
+    with temporary_export(job, connection, refuse) as (file, step):
         tensors = ModelFile(file, ALL_DTYPES).tensors
     tables = {name: StoredRows(name, tensors.pop(f"{name}.ids"), tensors.pop(f"{name}.rows")) for name in table_names(tensors)}
     for name, module in modules_for(model, job, {name: t.rows.shape[1] for name, t in tables.items()}).items():
@@ -150,7 +158,7 @@ def _read_checkpoint(job: str, model: torch.nn.Module, connection: dict) -> int:
     return step
 
 
-def read_model(job: str, model: torch.nn.Module, connection: dict, as_worker: bool = False) -> int:
+def read_model(job: str, model: torch.nn.Module, connection: dict, as_worker: bool = False, refuse: Optional[Refusals] = None) -> int:
     """Implements `load`. `as_worker` says that this process is one of the job's workers, so a worker's file is enough."""
     model = unwrap(model)
     with Follower(model, job, Worker(flags(**connection))) as reader:
@@ -160,4 +168,4 @@ def read_model(job: str, model: torch.nn.Module, connection: dict, as_worker: bo
             connect_reader(model, job, answer, connection)
             reader._take(answer)
             return reader.version
-    return _read_checkpoint(job, model, connection)  # Only checkpoints have a quantized base.
+    return _read_checkpoint(job, model, connection, refuse or Refusals())  # Only checkpoints have a quantized base.

@@ -6,6 +6,7 @@ from typing import Any, Iterator, Mapping
 
 import torch
 
+from ._loop.unkept import refuse_steering_numbers
 from .batches import Batches, _Endless, refuse_order
 from .seeds import Batch, generators, seed_all, seed_of
 
@@ -62,6 +63,7 @@ class Shares:
 
     def __iter__(self) -> Iterator:
         me, laps = self.learner, 1
+        refuse_steering_numbers(me.job, me._refuse)
         fetched: Iterator = iter(())
         plan: Iterator = iter(())
         own = generators({t.device for t in me._tensors.values()})

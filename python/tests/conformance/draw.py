@@ -26,6 +26,7 @@ OPTIONS = {
         "prepared": ["tied", "tied", "tied", "untied", "no"],
         "lead": [False, False, True],
         "barrier": [False, True],
+        "rule": [None, None, "external"],
     },
     "hf": {
         **COMMON,

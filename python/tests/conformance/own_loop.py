@@ -50,7 +50,7 @@ def train(c, net, loss_of, record, is_job, job_options):
     kind = "cycle" if c["scheduler"] == "short cycle" and length == steps else c["scheduler"]  # Only Accelerate ends a short one.
     scheduler = scheduler_for(kind, optimizer, length) if kind else None
     if is_job:
-        optimizer = opt = tributary.wrap(net, optimizer, steps=steps, **job_options)
+        optimizer = opt = tributary.wrap(net, optimizer, steps=steps, rule=c["rule"], **job_options)
         if c["lead"]:
             tributary.lead(opt, framework, "out")
     if is_fabric:

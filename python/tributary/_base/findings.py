@@ -17,9 +17,18 @@ FINDINGS = {
         "Only those of its first process count.",
     ),
     "lost-with-number": (
-        "The loop keeps weights in memory beside its best score, or sets something up only while its counter is 0.",
+        "The loop keeps more than numbers beside its best score, or sets something up only at one step or epoch.",
         "A restarted process has the number, and lacks the rest.",
     ),
+    "learner-numbers": (
+        "Under DiLoCo, a counter decides on a rate or the loss, or a best score on a saved file.",
+        "A restart resets the number.",
+    ),
+    "carried-state": (
+        "The loop passes a model's hidden state from one step's batch to the next.",
+        "A restart resets it, and the ranks of one process share it.",
+    ),
+    "extra-steps": ("A loop that has made all of its job's steps calls `step()` again.", "The call changes nothing."),
     "overflows": ("A `GradScaler` has dropped 50 gradients of one rank in a row.", "The job trains without them."),
     "same-batches": ("A loop draws its own batches, and another process draws the same ones.", "Both count."),
     "second-pass": ("The loop iterates over an epoch's or a finished job's batches again.", "That pass is empty."),
@@ -52,7 +61,7 @@ FINDINGS = {
         "The job starts from the earlier weights.",
     ),
     "other-weights": (
-        "A process has other frozen weights than the others, or than before a restart.",
+        "A process has other frozen weights than the others, than before a restart, or than a job that it follows.",
         "Each process computes with its own.",
     ),
     "unfrozen": ("A parameter that was frozen at `wrap` gets a gradient.", "The parameter is not trained."),
@@ -78,7 +87,7 @@ FINDINGS = {
     ),
     "large-integers": ("A buffer or a client's array has integers that float32 cannot hold.", "They are rounded."),
     "last-write": (
-        "A finished job's weights are exported or loaded without the loop's write after the last step.",
+        "A job's weights are exported or loaded without the loop's write after the last step.",
         "The weights are those before that write.",
     ),
     "missing-best": ("No machine in reach has a `Trainer`'s best checkpoint.", "It gets the last weights."),
@@ -127,7 +136,7 @@ FINDINGS = {
         "The curves end when another process takes the lead.",
     ),
     "training-weights": (
-        "The weights of a schedule-free optimizer are exported, or evaluated without its state.",
+        "The weights of a schedule-free optimizer are exported or loaded, or evaluated without its state.",
         "They are the weights for training.",
     ),
     "unsharded": (

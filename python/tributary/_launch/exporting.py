@@ -11,9 +11,9 @@ from typing import IO, Iterator, Optional, Union
 from .._base.arguments import job_name
 from .._base.findings import Allow, Refusals
 from .._base.scratch import scratch_file
-from ..errors import TributaryError
+from ..errors import Refused, TributaryError
 from ..worker import flags
-from .final_model import refuse_other_model
+from .final_model import FINDINGS
 from .launch import server_program
 
 log = logging.getLogger("tributary")
@@ -47,12 +47,12 @@ def export(
             step are omitted.
         state: Whether to add the optimizer's state.
         overwrite: Whether to replace an existing file that is not a model of Tributary's.
-        allow: The names of [findings](#findings) to accept. A finished job's weights are refused if its script ends
-            with other ones.
+        allow: The names of [findings](#findings) to accept. A job's weights are refused if its script would save
+            other ones.
     """
     connection = dict(nats=nats, join=join, token=token, creds=creds, ca=ca)
-    refuse_other_model(job_name(job), connection, Refusals(allow))
-    command = _command(os.path.abspath(file), job, connection)
+    refuse = Refusals(allow)
+    command = _command(os.path.abspath(file), job, connection, refuse)
     command += [*([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
     command += ["--overwrite"] if overwrite else []
     run = subprocess.run(command, executable=server_program(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
@@ -61,11 +61,11 @@ def export(
 
 
 @contextlib.contextmanager
-def temporary_export(job: str, connection: dict) -> Iterator[tuple[str, int]]:
+def temporary_export(job: str, connection: dict, refuse: Refusals) -> Iterator[tuple[str, int]]:
     """Is like `export` to a `scratch_file`. It yields the file's path and the step number."""
     with contextlib.ExitStack() as files:
         errors = files.enter_context(open(files.enter_context(scratch_file(0)), "r+", encoding="utf-8"))
-        command = _command("-", job, connection)
+        command = _command("-", job, connection, refuse)
         with subprocess.Popen(
             command, executable=server_program(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors
         ) as run:
@@ -97,14 +97,18 @@ def _received(stream: IO[bytes]) -> Iterator[str]:
         yield path
 
 
-def _command(out: str, job: Optional[str], connection: dict) -> list[str]:
-    return ["tributary", "model", *flags(out=out, **connection), job_name(job), "--json"]
+def _command(out: str, job: Optional[str], connection: dict, refuse: Refusals) -> list[str]:
+    allowed = [f"--allow={name}" for name in FINDINGS if refuse.allows(name)]
+    return ["tributary", "model", *flags(out=out, **connection), job_name(job), "--json", *allowed]
 
 
 def _report(job: Optional[str], code: int, messages: str) -> None:
     """Raises the command's error, or logs its warnings."""
     if code:
         said = messages.strip().rpartition("\n")[2].removeprefix("tributary: ")
+        text, _, finding = said.rpartition("--allow ")
+        if finding in FINDINGS:
+            raise Refused(f'{text}allow=["{finding}"]')
         said = said.replace("give -o", "give the file").replace("--overwrite", "overwrite=True")
         raise TributaryError(
             f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {code}'}"

@@ -7,6 +7,8 @@ from .._base.rank_states import read_heads
 from ..errors import TributaryError
 from .job_queries import connected
 
+FINDINGS = ("last-write", "training-weights")  # `tributary model` refuses them too.
+
 
 def final_notes(job: str, connection: dict) -> dict:
     """Returns the last notes of rank 0. They are empty if the job goes on, or if no torch loop has trained it."""
@@ -26,7 +28,7 @@ def refuse_last_write(job: str, notes: dict, refuse: Refusals, way: str) -> None
 
 
 def refuse_other_model(job: str, connection: dict, refuse: Refusals) -> None:
-    """Refuses to export a finished job whose weights are not those that its script would save."""
+    """Refuses to load a finished job whose weights are not those that its script would save."""
     notes = final_notes(job, connection)
     refuse_last_write(job, notes, refuse, "save model.state_dict() from the script")
     if notes.get("own_eval"):

@@ -5,7 +5,7 @@ The leader's lock ends with its process. A mark in a file therefore says that th
 A process that comes after the job's end leads only if it is its launcher's first, no leader still runs, and no leader
 of its launch has exited with success. Under torchrun, success means that Python exited without an uncaught exception.
 Under `tributary run`, a restarted process also does not lead if the job has finished on another machine, unless it has
-only a worker's credentials.
+only a worker's credentials. Under torchrun, that holds if the other machine shares the home folder.
 """
 
 import atexit
@@ -20,7 +20,8 @@ from .._base import launchers
 from .._base.once import WarnOnce
 from .._base.run_folder import tell_launcher
 from . import machines
-from .job_queries import describe
+from .completions import completion_of
+from .job_queries import Description, describe
 from .leading import claim_folder, keep_lead, leads_late, unsaved_job
 
 _warn = WarnOnce()
@@ -58,7 +59,9 @@ def _write_mark(path: str, pid: int) -> None:
 class LastLead:
     """Decides whether this process leads a job after its last step, and tells the other processes and the launcher."""
 
-    def __init__(self, job: str, connection: Optional[dict] = None) -> None:
+    def __init__(self, job: str, connection: Optional[dict] = None, known: Optional[Description] = None) -> None:
+        """`known` describes the job, if the caller has read that."""
+        self._known = known
         self._job = job
         self._connection = connection or {}
 
@@ -116,7 +119,11 @@ class LastLead:
         return led
 
     def _was_led_elsewhere(self) -> bool:
-        """Reports whether the job finished under another launcher while `tributary run` restarted this process."""
+        """Reports whether the job finished under another launcher while this process was restarted."""
+        known = self._known
+        if known and os.environ.get("TORCHELASTIC_RESTART_COUNT", "0") != "0" and "TRIBUTARY_RUN" not in os.environ:
+            is_elsewhere = known.led_by[1:] not in ((), (launchers.task(),))
+            return is_elsewhere and completion_of(known.submission, known.steps) is not None
         restarted = "TRIBUTARY_RUN_RESTARTED" in os.environ
         found = describe(self._job, self._connection) if restarted else None
         return found is not None and found.led_by not in ((), (launchers.identity(), launchers.task()))

@@ -7,15 +7,15 @@ says what this process has set up, so a restarted process must not get it. Names
 import ast
 import collections
 import enum
+import math
 import re
 from typing import Iterable, Iterator, NamedTuple, Optional, Sequence
 
 from .._base.syntax import FUNCTIONS, Function, assignments, calls_in, key_of, keys_in, own_nodes, word_of
 
 _CLOCK = re.compile(r"(time|monotonic|perf_counter|process_time|default_timer|timer|now)(_ns)?")
+_SHOWS = re.compile("print|log|info|debug|warn")
 _BY_SIZE = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
-_COPIES = {"state_dict", "deepcopy"}
-_FILE = re.compile("path|file|dir|ckpt|checkpoint", re.IGNORECASE)
 
 
 class Role(enum.Enum):
@@ -50,32 +50,44 @@ class Write(NamedTuple):
         return self.updates and isinstance(getattr(self.value, "op", None), (ast.Add, ast.Sub))
 
 
-class Loss(NamedTuple):
-    """Something that the loop makes along with a kept number, and that a restarted process would lack."""
-
-    number: str
-    write: Write
-
-
 class Carried:
     """Collects the code of a loop and of the functions that it calls, and then judges names.
 
     Attributes:
         words: The names that this code uses.
-        read_later: The names that the code after the loop reads.
+        read_later: The names that the code after the loop reads before it assigns them.
+        used_later: Those of them that it does not only print or log.
+        writes: The assignments, by the key of their target.
+        nodes: All nodes of the code.
     """
 
     def __init__(self) -> None:
         self.words: set[str] = set()
         self.read_later: set[str] = set()
-        self._writes: dict[str, list[Write]] = collections.defaultdict(list)
-        self._nodes: list[ast.AST] = []
+        self.used_later: set[str] = set()
+        self.writes: dict[str, list[Write]] = collections.defaultdict(list)
+        self.nodes: list[ast.AST] = []
         self._by_size: set[str] = set()
         self._tested: set[str] = set()
 
     def add_loop(self, loop: ast.stmt, file: str) -> None:
         """Adds a loop, or another statement of a function that is running."""
         self._add([loop], "", file, None)
+
+    def add_later(self, nodes: Iterable[ast.AST]) -> None:
+        """Adds the nodes of the code after the loop."""
+        nodes = list(nodes)
+        calls = (x for x in nodes if isinstance(x, ast.Call) and _SHOWS.search(word_of(key_of(x.func))))
+        shown = {node for call in calls for node in ast.walk(call)}
+        assigned: dict[str, int] = {}
+        for statement in nodes:
+            for target, value in assignments(statement):
+                if isinstance(target, ast.Name) and target.id not in keys_in(value):
+                    assigned.setdefault(target.id, target.lineno)
+        for x in nodes:
+            if type(getattr(x, "ctx", None)) is ast.Load and getattr(x, "lineno") <= assigned.get(key_of(x), math.inf):
+                self.read_later.add(key_of(x))
+                self.used_later.update(() if x in shown else [key_of(x)])
 
     def add_function(self, function: Function, file: str) -> None:
         """Adds a function that the loop calls. Its own variables do not outlast the call."""
@@ -85,10 +97,10 @@ class Carried:
     def _add(self, block: Sequence[ast.stmt], function: str, file: str, variables: Optional[set[str]]) -> None:
         for target, value, tests, beside in _writes_in(block, (), in_for=False):
             if variables is None or not isinstance(target, ast.Name) or target.id in variables:
-                self._writes[key_of(target)].append(Write(target, value, tests, beside, function, file))
-        self._writes.pop("", None)
+                self.writes[key_of(target)].append(Write(target, value, tests, beside, function, file))
+        self.writes.pop("", None)
         nodes = [node for statement in block for node in ast.walk(statement)]
-        self._nodes += nodes
+        self.nodes += nodes
         self.words |= {word_of(key_of(node)) for node in nodes}
         for node in nodes:
             if isinstance(node, ast.Compare) and isinstance(node.ops[0], _BY_SIZE):
@@ -98,23 +110,23 @@ class Carried:
 
     def owners(self, key: str) -> set[str]:
         """Returns the last names of the objects whose attribute or entry the code assigns to."""
-        return {word_of(key_of(getattr(w.target, "value"))) for w in self._writes.get(key, ())}
+        return {word_of(key_of(getattr(w.target, "value"))) for w in self.writes.get(key, ())}
 
     def gets_numbers(self, key: str) -> bool:
         """Reports whether a name that begins as None seems to get numbers."""
-        values = [w.value for w in self._writes.get(key, ())]
+        values = [w.value for w in self.writes.get(key, ())]
         is_plain = all(calls_in([x]) <= {"item", "float", "int", "min", "max"} for x in values)
         has_text = any(isinstance(x, (ast.JoinedStr, ast.List, ast.Dict, ast.Tuple, ast.DictComp)) for x in values)
         return key in self._by_size or (is_plain and not has_text)
 
     def depends_on_past(self, key: str) -> bool:
         """Reports whether some assignment is not simply made again in each iteration."""
-        return any(w.updates or w.tests for w in self._writes.get(key, ()))
+        return any(w.updates or w.tests for w in self.writes.get(key, ()))
 
     def roles(self) -> dict[str, Role]:
         """Returns the names that carry progress."""
         clocks = self._clocks()
-        roles = {key: self._role(key, writes) for key, writes in self._writes.items() if key not in clocks}
+        roles = {key: self._role(key, writes) for key, writes in self.writes.items() if key not in clocks}
         repeated = self.repeated()
         return {key: role for key, role in roles.items() if role is not None and key not in repeated}
 
@@ -129,7 +141,7 @@ class Carried:
 
     def _is_latch(self, key: str) -> bool:
         """Reports whether a name changes only after a test of itself."""
-        writes = self._writes[key]
+        writes = self.writes[key]
         if additions := [w for w in writes if w.adds]:
             return all(key in keys_in(*w.tests) for w in additions)
         if any(w.updates for w in writes):  # as in `if lr > least: lr /= 2`
@@ -141,57 +153,30 @@ class Carried:
 
     def repeated(self) -> set[str]:
         """Returns the names that change along with a latch. A restarted process makes those changes again."""
-        latches = [key for key in self._writes if self._is_latch(key) and not self._seems_score(key)]
-        blocks = [w.block for key in latches for w in self._writes[key]]
+        latches = [key for key in self.writes if self._is_latch(key) and not self._seems_score(key)]
+        blocks = [w.block for key in latches for w in self.writes[key]]
         nodes = {node for block in blocks for node in own_nodes(*block)}
         called = calls_in(statement for block in blocks for statement in block)
-        updates = {key: [w for w in writes if w.updates] for key, writes in self._writes.items()}
+        updates = {key: [w for w in writes if w.updates] for key, writes in self.writes.items()}
         return {key for key, of in updates.items() if of and all(w.target in nodes or w.function in called for w in of)}
 
     def _seems_score(self, key: str) -> bool:
-        is_score = self._role(key, self._writes[key]) is Role.SCORE
+        is_score = self._role(key, self.writes[key]) is Role.SCORE
         return is_score and bool(re.search("best|loss|acc|score|metric", key, re.IGNORECASE))
 
     def _clocks(self) -> set[str]:
         """Returns the names that have a clock's reading, or a sum of such."""
         clocks: set[str] = set()
         while True:
-            found = {key for key, of in self._writes.items() if any(_is_time(w.value, clocks) for w in of)}
+            found = {key for key, of in self.writes.items() if any(is_time(w.value, clocks) for w in of)}
             if found == clocks:
                 return clocks
             clocks = found
 
-    def losses(self, kept: set[str]) -> Iterator[Loss]:
-        """Yields what a process would lack if it got only the numbers `kept`."""
-        writes = [w for of in self._writes.values() for w in of if w.key not in kept]
-        for key in sorted(kept):
-            for w in self.beside_score(key):
-                is_file = _FILE.search(w.key) and w.key in self.read_later
-                if w.key not in kept and (is_file or (calls_in([w.value]) & _COPIES and self._is_read(w))):
-                    yield Loss(key, w)
-            if all(w.adds and isinstance(getattr(w.value, "right"), ast.Constant) for w in self._writes[key]):
-                yield from (Loss(key, w) for w in writes if self._sets_up(key, w))
-
     def beside_score(self, key: str) -> list[Write]:
         """Returns the assignments that the loop makes when a score has improved."""
-        blocks = [w.block for w in self._writes.get(key, ()) if w.tests and key in self._by_size and not w.adds]
-        return [w for of in self._writes.values() for w in of if any(w.block is block for block in blocks)]
-
-    def _sets_up(self, counter: str, w: Write) -> bool:
-        """Reports whether an assignment runs only while a counter is at its start."""
-        blocks = [x.body for x in self._nodes if isinstance(x, ast.If) and _is_start(counter, x.test)]
-        inside = {node for block in blocks for node in own_nodes(*block)}
-        outside = (x for x in self._nodes if isinstance(x, ast.Call) and x not in inside)
-        if w.target not in inside and w.function not in calls_in(inside) - {word_of(key_of(x.func)) for x in outside}:
-            return False
-        is_renewed = any(not (other.tests or other.function or other.updates) for other in self._writes[w.key])
-        return not is_renewed and not _is_time(w.value, set()) and (w.key[0] == "." or self._is_read(w))
-
-    def _is_read(self, w: Write) -> bool:
-        """Reports whether an assignment's block is not the only user of the value."""
-        inside = set(own_nodes(*w.block))
-        reads = [x for x in self._nodes if key_of(x) == w.key and isinstance(getattr(x, "ctx"), ast.Load)]
-        return not reads or w.key in self.read_later or any(x not in inside for x in reads)
+        blocks = [w.block for w in self.writes.get(key, ()) if w.tests and key in self._by_size and not w.adds]
+        return [w for of in self.writes.values() for w in of if any(w.block is block for block in blocks)]
 
 
 def _writes_in(
@@ -227,24 +212,14 @@ def _operands(test: ast.expr) -> set[str]:
     return set(map(key_of, (test.left, *test.comparators) if isinstance(test, ast.Compare) else (test,)))
 
 
-def _is_start(counter: str, test: ast.expr) -> bool:
-    """Reports whether a test holds only if a counter is 0 or 1."""
-    if isinstance(test, ast.BoolOp):
-        return isinstance(test.op, ast.And) and any(_is_start(counter, value) for value in test.values)
-    if isinstance(test, ast.UnaryOp):
-        return isinstance(test.op, ast.Not) and key_of(test.operand) == counter
-    if not isinstance(test, ast.Compare) or key_of(test.left) != counter or not isinstance(test.ops[0], ast.Eq):
-        return False
-    return isinstance(test.comparators[0], ast.Constant) and test.comparators[0].value in (0, 1)
-
-
 def _is_constant(value: ast.expr) -> bool:
     return not keys_in(value) - {"float", "torch", ".zeros", ".tensor", "device"}
 
 
-def _is_time(value: ast.expr, clocks: Iterable[str]) -> bool:
+def is_time(value: ast.expr, clocks: Iterable[str]) -> bool:
+    """Reports whether a value is computed from a clock's reading, or from one of the names `clocks`."""
     if isinstance(value, ast.BinOp):
-        return _is_time(value.left, clocks) or _is_time(value.right, clocks)
+        return is_time(value.left, clocks) or is_time(value.right, clocks)
     if isinstance(value, ast.Call):
         return not value.args and bool(_CLOCK.fullmatch(word_of(key_of(value.func))))
     return key_of(value) in clocks

@@ -54,6 +54,7 @@ class LoopSearch:
         numbers: The numbers that exist now.
         passed: The counters and scores of functions that the loop will call with an epoch's batches.
         unset: The variables of the loop that have no value yet, by name.
+        stored: The last names of the objects that are left out.
         optimizers: The optimizers that the loop uses.
         has_plateau: Whether it uses a `ReduceLROnPlateau`.
         loop: The loop, if it has been found.
@@ -92,7 +93,7 @@ class LoopSearch:
             if self.loop is not None:
                 self.carried.add_loop(self.loop, frame.f_code.co_filename)
                 later = (x for x in own_nodes(tree) if getattr(x, "lineno", 0) > (self.loop.end_lineno or 0))
-                self.carried.read_later = {key_of(x) for x in later if type(getattr(x, "ctx", None)) is ast.Load}
+                self.carried.add_later(later)
                 return stack[i : i + 1]
         return []
 
@@ -100,6 +101,7 @@ class LoopSearch:
         self.numbers: dict[str, Found] = {}
         self.unset: dict[str, Found] = {}
         self.optimizers: list[object] = []
+        self.stored: set[str] = set()
         self._queue: list[tuple[str, Any]] = []
         self._seen: set[Any] = set(self._taken)
         for frame in self._stack:
@@ -115,6 +117,8 @@ class LoopSearch:
                 if place.read() is UNKNOWN:
                     self.unset[name] = Found(name, name, place)
         for label, x in self._queue:
+            if id(x) in self._taken:
+                self.stored.add(label.rpartition(".")[2])
             if id(x) not in self._seen and len(self._seen) < MOST_OBJECTS:
                 self._seen.add(id(x))
                 self._open(label, x)

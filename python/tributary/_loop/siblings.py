@@ -64,6 +64,10 @@ class Siblings(threading.local):
             other.member.worker.while_waiting = _Watch(self, other)
         self.note()
 
+    def has_others(self, loop: Loop) -> bool:
+        """Reports whether another job shares a loop, which may thus last longer than its own."""
+        return any(other is not loop for other in self._open())
+
     def tensor_ids(self) -> set[int]:
         """Returns the ids of the tensors that the running jobs train."""
         return {id(t) for loop in self._open() if not loop.due.ended for t in loop.tensors.all}

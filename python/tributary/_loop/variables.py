@@ -1,19 +1,20 @@
 """Saves and loads the counters and best scores of a script's loop, and the learning rates that it sets by hand."""
 
 import ast
+import functools
 import json
 import math
-from typing import Optional
+from typing import Callable, Optional
 
 import torch
 
-from .._base.script_files import shown
-from .._base.syntax import UNKNOWN, calls_in, own_nodes, word_of
+from .._base.syntax import UNKNOWN, calls_in, key_of, own_nodes
 from ..errors import Invalid
 from .carried import Role
 from .description import JobDescription
 from .fields import Texts
 from .loop_search import Found, LoopSearch
+from .lost import Loss, Losses
 from .member import Member
 from .objects import from_text, to_text
 from .places import Frames, is_number
@@ -37,11 +38,16 @@ class Number:
         self._may_be_latch = role is Role.SCORE and "best" not in found.key.lower()
         self.travels = travels or (role is Role.COUNTER and type(first) is int)
         self.is_certain = not (self._may_be_latch and type(first) is int)
+        self.if_other: Optional[Callable[[], None]] = None  # is called if the loop assigns something else
 
     def save(self) -> Optional[str]:
         """Returns the value for the notes, or None if they need none."""
         value = self._place.read()
-        if not is_number(value) or (self._may_be_latch and type(value) is int):
+        if not is_number(value):
+            if self.if_other is not None and value is not UNKNOWN and type(value) is not bool:
+                self.if_other()
+            return None
+        if self._may_be_latch and type(value) is int:
             return None
         text = repr(value) if type(value) is float and math.isfinite(value) else to_text(value, "")  # for speed
         self.travels = self.travels or text != self._first
@@ -75,6 +81,7 @@ class Variables:
         self._member = member
         self._rates = rates
         self._keep = description.keep
+        self._recomputes = description.recomputes
         # The ids of the objects whose state the job has already.
         self._taken = {*description.store.ids, *map(id, description.tensors.buffers.values())}
         self._frames = Frames()
@@ -147,13 +154,26 @@ class Variables:
         self._sets_rates = "[lr]" in roles and carried.depends_on_past("[lr]")
         if "[lr]" not in carried.repeated():
             self._note_first_rates()
-        certain = {x.key for x in kept if self._numbers[x.label].is_certain}
-        for number, write in carried.losses(certain):
-            self._member.refuse(
-                "lost-with-number",
-                f"job {self._member.job!r} keeps {word_of(number)}, so a restarted process would lack the "
-                f"{word_of(write.key)} of {shown(write.file)}:{write.target.lineno}: save the best weights to a file "
-                "with a fixed name, set things up before the loop or when they are None, or choose numbers with keep=",
+        self._refuse_losses(search, {x.key for x in kept if self._numbers[x.label].is_certain})
+
+    def _refuse_losses(self, search: LoopSearch, certain: set[str]) -> None:
+        job, refuse = self._member.job, self._member.refuse
+        found = {**search.unset, **search.numbers}
+        keys = {x.key for label, x in found.items() if label in self._numbers or _has_value(x)}
+        losses = Losses(search.carried, keys, search.stored)
+        kept = {x.key for label, x in found.items() if label in self._numbers and label not in search.unset}
+        for loss in losses.find(certain, kept, {".version", *_epoch_name(search.loop)}):
+            refuse("lost-with-number", loss.describe(job))
+        for key in sorted(certain):  # Only a run shows whether a name without a value gets numbers.
+            for write in filter(losses.outlasts_loop, search.carried.beside_score(key)):
+                for label in (label for label in self._numbers.keys() & found.keys() if found[label].key == write.key):
+                    text = Loss(key, write).describe(job)
+                    self._numbers[label].if_other = functools.partial(refuse, "lost-with-number", text)
+        if self._recomputes and (state := losses.carried_state()):
+            refuse(
+                "carried-state",
+                f"job {job!r}: the {state} passes from one step's batch to the next, so a restart would reset it, and "
+                "a process with several ranks would mix theirs: begin each batch with a new state",
             )
 
     def _add(self, found: Found, role: Role, travels: bool = False) -> None:
@@ -200,6 +220,18 @@ class Variables:
             rates = json.loads(saved[RATES]) if RATES in saved else self._first_rates
             if rates != self._rates.of_loop():
                 self._rates.put(rates)
+
+
+def _has_value(found: Found) -> bool:
+    value = found.place.read()
+    return value is not None and value is not UNKNOWN
+
+
+def _epoch_name(loop: Optional[ast.stmt]) -> list[str]:
+    """Returns the name of the epoch in a loop like `for epoch, batches in opt.epochs(…)`."""
+    if isinstance(loop, ast.For) and isinstance(loop.target, ast.Tuple) and calls_in([loop.iter]) >= {"epochs"}:
+        return [key_of(loop.target.elts[0])] if "enumerate" not in calls_in([loop.iter]) else []
+    return []
 
 
 def _may_leave(loop: ast.stmt) -> bool:

@@ -24,6 +24,8 @@ type describeReply struct {
 	LaunchRanks  int      `json:"launch_ranks,omitempty"`  // see [job.Record.LaunchRanks]
 	LedBy        []string `json:"led_by,omitempty"`        // see [jobs.lastLeader]
 	FirstWorkers int      `json:"first_workers,omitempty"` // the job's field workers
+
+	FrozenDigests map[string]string `json:"frozen_digests,omitempty"` // see [job.Record.FrozenDigests]
 }
 
 // describe returns a job's numbers of steps and ranks without joining it, or an empty reply if there is no such job.
@@ -38,7 +40,7 @@ func (j *jobs) describe(ctx context.Context, q *describeRequest) (describeReply,
 		return describeReply{}, err
 	}
 	lr, err := rec.Spec.BaseLR()
-	r := describeReply{LaunchRanks: rec.LaunchRanks, FirstWorkers: rec.Spec.Workers, LedBy: j.lastLeader(ctx, rec)}
+	r := describeReply{LaunchRanks: rec.LaunchRanks, FirstWorkers: rec.Spec.Workers, LedBy: j.lastLeader(ctx, rec), FrozenDigests: rec.FrozenDigests}
 	r.Opened = &Opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates,
 		ScriptFolder: rec.Folder, Seed: rec.Seeds.Loop,
 		tableReply: tableReply{BaseLR: lr, Submission: SubmissionText(uint64(rec.SubmissionID()))}}

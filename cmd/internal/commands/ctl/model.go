@@ -32,20 +32,22 @@ import (
 
 // ModelCmd saves the model of a job in a cluster.
 type ModelCmd struct {
-	Job      string  `arg:"" help:"Name of the job, or the folder of its run. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
-	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
-	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
-	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
-	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
-	Adapters bool    `help:"Save the job's adapters alone, unmerged. A PEFT adapter becomes a folder for PeftModel.from_pretrained (default: JOB-adapter), unless -o ends with .safetensors. With model.adapters, their model need not be on this machine."`
-	Best     bool    `help:"Of a study with keep_best, save the best model instead of the latest." env:"-"`
-	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
+	Job      string   `arg:"" help:"Name of the job, or the folder of its run. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
+	Out      string   `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
+	Since    *uint64  `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
+	State    bool     `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
+	NoEval   bool     `help:"Skip the evaluation on the job's test data, which must be on this machine."`
+	Adapters bool     `help:"Save the job's adapters alone, unmerged. A PEFT adapter becomes a folder for PeftModel.from_pretrained (default: JOB-adapter), unless -o ends with .safetensors. With model.adapters, their model need not be on this machine."`
+	Best     bool     `help:"Of a study with keep_best, save the best model instead of the latest." env:"-"`
+	Allow    []string `help:"Save the weights of a script although it would save other ones: last-write if its loop writes to them after a step, training-weights for a schedule-free optimizer." enum:"last-write,training-weights" placeholder:"NAME" env:"-"`
+	JSON     bool     `help:"Print the step and the digest as JSON." env:"-"`
 	rundir.OutputFlags
 	stepFlag
 	follow.ClusterFlags `set:"timeout=30s"`
 
 	peft   *job.PEFTAdapter // set if the command saves such an adapter
 	uneven bool             // the ranks of the exported checkpoint are at different steps
+	ended  bool             // the job has finished
 }
 
 // Run fetches the job's model from the servers, evaluates it and writes it to a file.
@@ -244,6 +246,7 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 		return false, err
 	}
 	warnOfSkippedSteps(led)
+	c.ended = led.Finished
 	switch {
 	case c.Since != nil || c.State || led.Halted:
 	case led.Finished || led.AtStop() && !led.Moving:
@@ -281,6 +284,11 @@ func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task 
 	if err := export.Check(files, c.State); err != nil {
 		return nil, err
 	}
+	if hasScript(files) {
+		if err := c.checkScript(export.FirstHead(ctx, files)); err != nil {
+			return nil, err
+		}
+	}
 	if task == nil && !c.Adapters && results.Plain(files.Record) {
 		cli.SaveMemory()
 		return results.ExportCheckpoint(ctx, files, c.Out, export.Options{Since: c.Since, State: c.State})
@@ -292,11 +300,34 @@ func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task 
 	return o, c.save(o, files.Record)
 }
 
+// hasScript reports whether the job's ranks may have the notes of a torch loop.
+func hasScript(files *admin.Checkpoint) bool {
+	s := files.Record.Spec
+	return s.OwnWorkers() && files.Plan.RankState && !s.IsFederated() && !s.HasFragments()
+}
+
+// checkScript refuses weights that are not those which the job's script would save. It gets the result of reading the
+// head of rank 0's state.
+func (c *ModelCmd) checkScript(head []byte, err error) error {
+	for _, f := range export.Findings(head) {
+		if !slices.Contains(c.Allow, f.Name) {
+			return fmt.Errorf("job %q %s; if you mean it, pass --allow %s", c.Job, f.Text, f.Name)
+		}
+	}
+	return err
+}
+
 // fromShards fetches the model from the shards and saves it. It uses only the Record and Plan fields of files.
 func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.Authority, files *admin.Checkpoint, task *worker.Task) (*results.Model, error) {
 	patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
 	defer patience.End()
 	sayAbsent(patience, link, a, files.Record)
+	if c.ended && hasScript(files) {
+		states, err := client.Reader{Data: link.Data, Control: link.Control}.FetchStates(patience, files.Plan, 1)
+		if err := c.checkScript(slices.Concat(states.Heads...), err); err != nil {
+			return nil, err
+		}
+	}
 	if task == nil && !c.Adapters && results.Streams(files.Record) {
 		cli.SaveMemory()
 		return results.Export(patience, link, files.Plan, files.Record, c.Out, readProgress(patience))

@@ -36,6 +36,7 @@ func (c *Cmd) scriptDigest() string {
 
 // findCompleted sets l.completed. It is called once, before any script starts, so no restart finds its own launch there.
 func (l *launcher) findCompleted(ctx context.Context) {
+	l.storePostponed(ctx)
 	c := l.cmd
 	if c.AcceptResult {
 		return
@@ -82,36 +83,51 @@ func (c *Cmd) whyNotAgain(private bool) string {
 	return ""
 }
 
-// noteCompleted is called when the scripts have succeeded. It stores that the launch has completed, unless one of their
-// jobs is unfinished. othersSucceeded says that this is known of all other launchers too.
-func (l *launcher) noteCompleted(othersSucceeded bool) {
+// noteCompleted is called when the scripts have succeeded, and records that. othersSucceeded says that this is known of
+// all other launchers too.
+func (l *launcher) noteCompleted(othersSucceeded bool) error {
 	used := l.uses.all()
 	if l.cluster.auth == nil || len(used) == 0 {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), endingPatience)
+	done := completion{Jobs: map[string]bool{}, Saved: true, Machine: shortDigest(l.cmd.machineName()),
+		Commands: []string{l.cmd.scriptDigest(), shortDigest(l.cmd.Script)}}
+	for name, x := range used {
+		done.Jobs[name] = x.trained
+		// A job that no script leads, as under DiLoCo, has no last save.
+		isSaved := l.saves.ownPart(name).phase == saved || !slices.ContainsFunc(l.saves.reports(name), func(r saveReport) bool { return r.Led })
+		done.Saved = done.Saved && (othersSucceeded || isSaved)
+	}
+	if l.storeCompletion(context.Background(), done) != nil {
+		return l.cmd.postpone(done)
+	}
+	return nil
+}
+
+// storeCompletion stores that a launch has completed, unless one of its jobs is unfinished.
+func (l *launcher) storeCompletion(ctx context.Context, done completion) error {
+	ctx, cancel := context.WithTimeout(ctx, endingPatience)
 	defer cancel()
+	used := map[string]use{}
+	for name := range done.Jobs {
+		used[name] = use{}
+	}
 	jobs, err := l.usedJobs(ctx, used)
 	if slices.ContainsFunc(jobs, func(j storedJob) bool { return !j.state.Finished }) {
-		return
+		return nil
 	}
-	// A job that no script leads, as under DiLoCo, has no last save.
-	isSaved := func(j storedJob) bool {
-		return l.saves.ownPart(j.rec.Name).phase == saved || !slices.ContainsFunc(l.saves.reports(j.rec.Name), func(r saveReport) bool { return r.Led })
-	}
-	hasSaved := othersSucceeded || !slices.ContainsFunc(jobs, func(j storedJob) bool { return !isSaved(j) })
 	for _, j := range jobs {
 		err = errors.Join(err, l.changeEnding(ctx, j.rec, func(e *ending) {
-			e.Saved = e.Saved || hasSaved
-			e.Machines = withLatest(e.Machines, shortDigest(l.cmd.machineName()))
-			if used[j.rec.Name].trained {
-				e.Commands = withLatest(withLatest(e.Commands, l.cmd.scriptDigest()), shortDigest(l.cmd.Script))
+			e.Saved = e.Saved || done.Saved
+			e.Machines = withLatest(e.Machines, done.Machine)
+			for _, command := range done.Commands {
+				if done.Jobs[j.rec.Name] {
+					e.Commands = withLatest(e.Commands, command)
+				}
 			}
 		}))
 	}
-	if err != nil {
-		l.out.say("warning: the end of this launch is not recorded, so the same command would only load its result: %v", err)
-	}
+	return err
 }
 
 // errTrainsAgain ends the scripts that have found a completed job.

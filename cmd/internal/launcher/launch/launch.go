@@ -389,7 +389,7 @@ func (l *launcher) runScripts(ctx context.Context, command []string) (err error)
 		l.warnNoneJoined()
 	}
 	if err == nil {
-		l.noteCompleted(!l.cmd.joins() && l.cmd.Host == "")
+		err = l.noteCompleted(!l.cmd.joins() && l.cmd.Host == "")
 	}
 	if l.cmd.joins() {
 		return cmp.Or(err, l.reportLeftJobs())

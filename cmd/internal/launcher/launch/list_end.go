@@ -72,7 +72,7 @@ func (m *listed) endTogether(signalled context.Context, own *scripts) error {
 		failure = errors.Join(failure, m.checkSaves(signalled))
 	}
 	if end == machines.Finished && failure == nil && own.err == nil && signalled.Err() == nil {
-		m.noteCompleted(!m.peers.View().Any(func(s machines.State) bool { return s.Failed || s.Interrupted }))
+		failure = m.noteCompleted(!m.peers.View().Any(func(s machines.State) bool { return s.Failed || s.Interrupted }))
 	}
 	if b := m.cluster.broker; b != nil {
 		m.awaitClients(func() bool { return b.ClientsNamed(guestName+" control") > 0 })
