@@ -93,7 +93,7 @@ ROWS = {
     "bf16:clip": Row(BFLOAT16, options={**UNTIMED, "clip": 1e-3}, steps=15),
     "bf16:external": Row(BFLOAT16, options={**UNTIMED, "rule": "external"}, steps=15),
     "bf16:single": Row(BFLOAT16, options=UNTIMED, flags=ONE_REPLICA, steps=15),
-    "bf16:8": Row(dataclasses.replace(BFLOAT16, machines=8), options=UNTIMED, steps=15),
+    "bf16:8": Row(dataclasses.replace(BFLOAT16, machines=8, mbit=30), options=UNTIMED),  # 60 needs more cores.
     "4x4": Row(Setting(4, 4), steps=25),
     "4x4+4": Row(Setting(4, 4), spares=4, steps=25),
     "4x1+4": Row(Setting(4, 1), spares=4),

@@ -84,7 +84,6 @@ ROWS = [
     notices(seconds=400),
     returns(seconds=170),
     machines("bf16:default", "bf16:single", "bf16:clip", "bf16:external", turns=1, seconds=280),
-    machines("bf16:8", turns=1, seconds=150),
     machines("4x4", "4x4+4", turns=1, seconds=330),
     machines("overlap", "clip", turns=1, seconds=320),
     machines("external:overlap", "external:clip", turns=1, seconds=330),
