@@ -180,7 +180,7 @@ ROWS = [
     Row("lightning", late_resets, "Gradients are cleared, and the trainer's flags are reset, later than under DDP."),
     Row("lightning", late_stop,
         "The other processes learn of an early stop only when they send their next gradient. They run the hooks of that "
-        "step, and the job drops the gradient. With Lightning, they then end the epoch."),
+        "step, and the job drops the gradient. Then they end the epoch."),
     Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank, "
         "each time from the same state of the callbacks."),
     Row("", restarted,

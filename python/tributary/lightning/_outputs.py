@@ -24,7 +24,7 @@ class Outputs:
     """Records the path and the step of each file that the job's leaders create. No other file is replaced.
 
     Attributes:
-        muted: Whether the hooks belong to another rank than 0 or are a repetition, so that the loggers drop their rows.
+        muted: Whether the hooks belong to another rank than 0 or are a repetition, which neither logs nor saves.
         unsaved: Why a checkpoint was not written, or "". Until the job has gone back, no earlier one is then removed.
     """
 
@@ -143,8 +143,8 @@ class Outputs:
 
     def _save_checkpoint(self, own: Callable, filepath: Any, *args: Any, **kwargs: Any) -> None:
         if self._trainer.is_global_zero and isinstance(filepath, (str, os.PathLike)):
-            if self.muted and self._trainer.global_step in self._steps_of(str(filepath)):
-                return  # The file has this step already. In a repetition, the model has the next step's weights.
+            if self.muted:  # Rank 0 has saved it. In a repetition, the model has the next step's weights.
+                return
             self.best.saved(str(filepath))
             self._note(str(filepath))
         try:
