@@ -60,6 +60,11 @@ def unpushed_figures(d, run):
     return is_before_update and d.field in (("metrics", "loss"), ("metrics", "loss_step"))
 
 
+def figures_of_a_lost_step(d, run):
+    is_near = bool(run.failure) and run.failure.how == "rollback" and abs(d.step - run.failure.step) <= 1
+    return is_near and d.role == "survivor" and d.field[:1] == ("metrics",) and d.place not in FINAL_HOOKS["lightning"]
+
+
 def leaders_metrics(d, run):
     is_of_one_rank = d.field[-1:] == ("total_step",) or not run.options["sync_dist"]
     is_other_rank = d.role == "other" and d.place in FINAL_HOOKS["lightning"] or d.role == "survivor" and d.place in BATCH_HOOKS
@@ -213,6 +218,9 @@ ROWS = [
         "A number with `sync_dist=True` covers all ranks from the step's update on. Earlier hooks of that step see their own "
         "rank's number, and so does the progress bar. If a hook stops the training between two accumulated batches, the last "
         "figures lack the other ranks' batches of that step."),
+    Row("lightning", figures_of_a_lost_step,
+        "The hooks that end a step which a failed server has just lost may see the figures of one rank. They neither save "
+        "a checkpoint nor stop the training, and run again."),
     Row("lightning", leaders_metrics,
         "A metric without `sync_dist` is rank 0's in all processes after `fit`. After a failure, the hooks of another rank's "
         "batch may also see rank 0's value of the last epoch."),

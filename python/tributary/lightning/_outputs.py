@@ -28,7 +28,9 @@ class Outputs:
         unsaved: Why a checkpoint was not written, or "". Until the job has gone back, no earlier one is then removed.
     """
 
-    def __init__(self, trainer: Any, records: Records, mirror: Mirror) -> None:
+    def __init__(self, trainer: Any, records: Records, mirror: Mirror, is_lost: Callable[[], bool]) -> None:
+        """`is_lost` reports that the job has gone back from the present step, whose figures are incomplete."""
+        self._is_lost = is_lost
         self._trainer = trainer
         self._records = records
         self._mirror = mirror
@@ -143,7 +145,7 @@ class Outputs:
 
     def _save_checkpoint(self, own: Callable, filepath: Any, *args: Any, **kwargs: Any) -> None:
         if self._trainer.is_global_zero and isinstance(filepath, (str, os.PathLike)):
-            if self.muted:  # Rank 0 has saved it. In a repetition, the model has the next step's weights.
+            if self.muted or self._is_lost():  # In a repetition, the model has the next step's weights.
                 return
             self.best.saved(str(filepath))
             self._note(str(filepath))
@@ -153,7 +155,7 @@ class Outputs:
             self.unsaved = str(e)
 
     def _remove(self, own: Callable, filepath: Any) -> None:
-        if not self.unsaved:
+        if not self.unsaved and not self._is_lost():
             own(filepath)
 
     def _exists(self, own: Callable, filepath: str, trainer: Any) -> bool:
