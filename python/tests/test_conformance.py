@@ -127,7 +127,7 @@ class Seeds(unittest.TestCase):
 
     def test_lightning_has_the_figures_of_all_ranks_on_local_disks(self):
         """Both failures are in the end of an epoch, where a hook changes the loss and resets a metric."""
-        self.check("lightning:3", Failure("kill", "on_train_epoch_end", 4, False), Failure("stay away", "on_train_epoch_end", 8, True),
+        self.check("lightning:3", Failure("SIGTERM", "on_train_epoch_end", 4, True), Failure("stay away", "on_train_epoch_end", 8, True),
                    disks="local", loader="unshuffled", sync_dist=True, metrics="computed", steers_in="on_train_epoch_end", save="best", top=1,
                    last=False, monitor="score", batches=4, accumulate=1, epochs=3, max_steps=-1, limit_batches=1.0, patience=0, ask=None,
                    logger="csv", val_epochs=1, val_interval=1.0, test=True)
