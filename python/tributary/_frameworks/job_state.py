@@ -62,6 +62,7 @@ class JobState:
         self._due = optimizer._due
         self._connection = connection
         self._loop = None if isinstance(optimizer, Finished) else optimizer._loop
+        self._final: dict[int, tuple[list[str], Optional[float]]] = {}  # the heads of a finished job, by their number
         self._step: Optional[int] = None  # the step, the lead and the number of pulls at the last `is_stale`
         self._led = False
         self._pulls = 0
@@ -104,8 +105,10 @@ class JobState:
 
     def _fetch(self, ranks: int) -> Pushed:
         if self._loop is None:
-            with connected(self._connection) as worker:
-                heads, norm = read_heads(worker, ranks, name=self._job)
+            if ranks not in self._final:  # After the loss of a machine, each connection may take seconds.
+                with connected(self._connection) as worker:
+                    self._final[ranks] = read_heads(worker, ranks, name=self._job)
+            heads, norm = self._final[ranks]
         else:
             heads, norm = self._loop.member.ask(lambda session: self._heads(session, ranks))
         # With an optimizer in the workers, a line with its own fields precedes the notes.
