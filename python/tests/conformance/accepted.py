@@ -3,7 +3,6 @@
 Add a row only if a warning reports the difference, or if it cannot change a model, a decision to stop or a saved result.
 """
 
-import math
 import textwrap
 from typing import Callable, NamedTuple
 
@@ -157,9 +156,9 @@ def leaders_loss(d, run):
     return d.role == "other" and d.field[-1:] == ("train_loss",)
 
 
-def doubled_loss(d, run):
-    is_doubled = d.field[-1:] == ("eval_loss",) and math.isclose(d.want or 0, 2 * (d.got or 0), rel_tol=2e-4)
-    return not run.failure and run.options["loss"] == "ignores" and is_doubled
+def discarded_log(d, run):
+    is_lost_read = bool(run.failure) and run.failure.how == "rollback" and 0 <= d.step - run.failure.step <= 1
+    return is_lost_read and (d.role, d.place, d.field[:1]) == ("survivor", "on_log", ("logs",))
 
 
 def late_on_an_empty_disk(d, run):
@@ -203,9 +202,8 @@ ROWS = [
         "If a process other than the leader is killed after the last step, it is not restarted, and the exit status is 1."),
     Row("hf", all_batches, "`on_prediction_step` runs for every batch of an evaluation, and not only for those of its process."),
     Row("hf", padded_evaluation, "`eval_loss` and the metrics cover each example once, where DDP pads the evaluation data."),
-    Row("hf", doubled_loss,
-        "If the loss takes `num_items_in_batch` and ignores it, transformers multiplies `eval_loss` by the number of "
-        "DDP's processes. A job reports the loss itself."),
+    Row("hf", discarded_log,
+        "When a server is lost, `on_log` may lack the other ranks' figures. The job takes that log back, and repeats it."),
     Row("hf", late_on_an_empty_disk,
         "A process that starts on an empty disk after the others have ended saves nothing, and has no history. With "
         "`load_best_model_at_end` it raises an error."),

@@ -83,6 +83,11 @@ class JobState:
         return regains
 
     @property
+    def pulls(self) -> int:
+        """The number of assignments that this process has had."""
+        return self._due.pulls
+
+    @property
     def is_due(self) -> bool:
         """Whether the next push belongs to rank 0."""
         return self._due.rank == 0

@@ -22,6 +22,7 @@ class KeptLogs:
         self._trainer = trainer
         self._mirror = mirror
         self._file = Records(hidden_file(trainer.args.output_dir or ".", f"{trainer.job}.history"), submission)
+        self._waits = True  # for a process with the file, until that has once been in vain
         self.forget_file()
 
     def forget_file(self) -> None:
@@ -55,13 +56,14 @@ class KeptLogs:
         logs = self._file.read()[:count]
         if len(logs) < count and len(own) == saved["logs"]:
             logs = own[:count]
-        if len(logs) < count and self._mirror.restore("history", count, self._file.path, or_later=True):
+        if len(logs) < count and self._mirror.restore("history", count, self._file.path, self._waits, or_later=True):
             logs = self._file.read()[:count]
         logs = [entry for entry in logs + latest if entry.get("step", 0) < step]
         if len(logs) < saved["logs"]:
             steps = {entry.get("step") for entry in logs}
             logs = sorted(logs + [x for x in own if x.get("step") not in steps], key=lambda x: x.get("step", 0))
-        if len(logs) < saved["logs"]:
+        if len(logs) < saved["logs"] and self._waits:
+            self._waits = False
             log.warning(
                 "job %r: no process that this one can reach has %s, so log_history is incomplete before step %d",
                 self._trainer.job,
@@ -71,6 +73,8 @@ class KeptLogs:
         state.log_history = logs
         self.forget_file()
 
-    def take_copy(self) -> None:
-        """Gives this disk the file at the end of the training, for a later launch."""
-        self._mirror.restore("history", 0, self._file.path, waits=False, or_later=True)
+    def finish(self) -> None:
+        """Gives this disk the file at the end of the training, and in the leader all disks, for a later launch."""
+        if self._mirror.restore("history", 0, self._file.path, waits=False, or_later=True):
+            if self._trainer.is_world_process_zero():
+                self._mirror.keep("history", len(self._file.read()), self._file.path, everywhere=True)

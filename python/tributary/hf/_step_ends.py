@@ -55,6 +55,7 @@ class StepEnds:
         self._before_batches: Optional[Texts] = None  # the callbacks' state then, if a batch's event may change it
         self._undo: Texts = {}  # takes back what the last rank's batches have changed in that state
         self._of_first_rank: Texts = {}  # what those of rank 0 have changed
+        self._partial_at: Optional[int] = None  # the job's pulls at the last read of the ranks, if that has lacked some
         self._has_trained = False
         self._stopping = False
         self._warn = WarnOnce()
@@ -121,6 +122,7 @@ class StepEnds:
         if self._job is not None and self._step <= self._trainer.state.global_step:
             return
         self._refuse_incomplete()
+        self._partial_at = None
         if self._of_first_rank:
             changes = {**self._undo, **self._of_first_rank}
             texts = self.kept.callbacks.texts()
@@ -279,6 +281,7 @@ class StepEnds:
 
     def _read_ranks(self, job: JobState) -> Optional[float]:
         pushed = job.read_all()
+        self._partial_at = None if pushed.notes and all(pushed.notes) else job.pulls
         self.totals.add_until(self._step, pushed)
         self.totals.show_counts(self._trainer)
         return pushed.grad_norm
@@ -331,7 +334,9 @@ class StepEnds:
             return False
         is_stale = self._job.is_stale(trainer._leads)
         step = self._step
-        if trainer._is_alike and self._ended is not None:
+        if trainer._is_alike and step == self._ended and self._partial_at not in (None, self._job.pulls):
+            is_stale = True  # The job has gone back to the very step whose figures a lost server could not give.
+        elif trainer._is_alike and self._ended is not None:
             if step == self._ended or (step == self._ended + 1 and self._begun == self._ended):
                 if is_stale and trainer._leads:
                     self._take_over(self._job)
@@ -340,6 +345,7 @@ class StepEnds:
             is_stale = is_stale or (self._job.read() or {}).get("step") == step - trainer._first_step
         if not is_stale:
             return False
+        self._partial_at = None
         saved = self._job.read()
         if step != trainer.state.global_step or trainer._is_alike:
             self._asked = {}

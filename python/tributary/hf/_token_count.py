@@ -5,7 +5,8 @@ the job weights it by that. If the loss ignores the count, as T5's does, the ran
 """
 
 import contextlib
-from typing import Any, Callable, Optional
+import weakref
+from typing import Any, Callable, ContextManager, Optional
 
 import torch
 import transformers
@@ -36,25 +37,45 @@ class Probe:
         return self._calls <= {"to", "__get__"}
 
 
+def _is_compiled(model: torch.nn.Module) -> bool:
+    return any(hasattr(m, "_orig_mod") or m._compiled_call_impl for m in model.modules())
+
+
+def _eager() -> ContextManager:
+    """Runs a compiled model without its compiled code, which would be compiled again for a stand-in."""
+    return getattr(torch.compiler, "set_stance", lambda _: contextlib.nullcontext())("force_eager")
+
+
+# The probe of each trainer's first evaluated batch. As an attribute, it would count as a side effect of the evaluation.
+_of_evaluation: "weakref.WeakKeyDictionary[Any, Probe]" = weakref.WeakKeyDictionary()
+
+
 class TokenCount(transformers.Trainer):
     """Finds out in a process's first batches which of the two kinds the loss is."""
 
     _probe: Optional[Probe] = None  # of those batches
     _job_ranks = 1
+    _diloco: Optional[dict] = None
+    _is_former = False  # whether the job is of 0.10.0 or earlier, and keeps its results
+
+    @property
+    def _probes_count(self) -> bool:
+        """Whether it matters which kind the loss is."""
+        by_tokens = getattr(self.args, "average_tokens_across_devices", False)
+        return by_tokens and self._job_ranks > 1 and self._diloco is None and not self._is_former
 
     @property
     def _ignores_count(self) -> bool:
         return self._probe is not None and self._probe.is_ignored
 
     def _begin_probe(self, model: torch.nn.Module, inputs: Any, items: torch.Tensor, loop: Any) -> torch.Tensor:
-        """Returns the count for the first batches. A compiled model would be compiled again for the stand-in."""
+        """Returns the count for the first batches. A compiled model gets a further forward pass instead."""
         probe = Probe(items)
-        if not any(hasattr(m, "_orig_mod") or m._compiled_call_impl for m in model.modules()):
+        if not _is_compiled(model):
             self._probe = probe
             return probe.items
-        eager = getattr(torch.compiler, "set_stance", lambda _: contextlib.nullcontext())("force_eager")
         gpus = [self.args.device] if self.args.device.type == "cuda" else []
-        with eager, torch.no_grad(), torch.random.fork_rng(gpus), loop.without_trace():
+        with _eager(), torch.no_grad(), torch.random.fork_rng(gpus), loop.without_trace():
             with self.compute_loss_context_manager():
                 self.compute_loss(model.train(), self._prepare_inputs(inputs), num_items_in_batch=probe.items)
         self._probe = probe
@@ -64,8 +85,16 @@ class TokenCount(transformers.Trainer):
         self, model: Any, inputs: Any, return_outputs: bool = False, num_items_in_batch: Any = None
     ) -> Any:
         """Multiplies a loss that ignores the count by the number of ranks, as transformers does under DDP."""
-        result: Any = super().compute_loss(model, inputs, return_outputs, num_items_in_batch)
-        is_passed = num_items_in_batch is not None and (self.model_accepts_loss_kwargs or self.compute_loss_func)
-        if not (is_passed and model.training and self._ignores_count):
+        is_passed = torch.is_tensor(num_items_in_batch) and (self.model_accepts_loss_kwargs or self.compute_loss_func)
+        result: Any
+        if is_passed and not model.training and self not in _of_evaluation and self._probes_count:
+            first = Probe(num_items_in_batch)
+            with _eager() if _is_compiled(model) else contextlib.nullcontext():
+                result = super().compute_loss(model, inputs, return_outputs, first.items)
+            _of_evaluation[self] = first
+        else:
+            result = super().compute_loss(model, inputs, return_outputs, num_items_in_batch)
+        probe = self._probe if model.training else _of_evaluation.get(self)
+        if not (is_passed and probe is not None and probe.is_ignored and self._probes_count):
             return result
         return (result[0] * self._job_ranks, *result[1:]) if return_outputs else result * self._job_ranks
