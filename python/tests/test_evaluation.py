@@ -31,6 +31,7 @@ from tensor_kinds import KINDS, Adapted
 from test_creds import SecureCluster
 from tributary._base import reach
 from tributary._checks.training import evaluation_waits
+from tributary._base.attributes import replacing
 from tributary._evaluation import board, caller, effects, inputs, results, sharing
 
 needs_transformers = unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
@@ -455,7 +456,7 @@ class Trainer(SameBits, Forked):
 
             def predict(model, asked=None, **callbacks):
                 data = examples(next(seeds))
-                with effects.replacing(trainer, model=model, divide_evaluation=asked, **callbacks):
+                with replacing(trainer, model=model, divide_evaluation=asked, **callbacks):
                     return trainer.predict(data).label_ids.tolist()
 
             trainer = tributary.hf.Trainer(Network(), arguments(eval_strategy="no", max_steps=1), train_dataset=examples(0),

@@ -10,7 +10,6 @@ from typing import Any, Iterable, Iterator, Optional, Sequence
 import numpy as np
 import torch
 
-from .._base.attributes import replacing  # noqa: F401
 from .._base.inspection import attributes_of
 from .._base.reach import CALLABLES, Reach, Variable, value_of
 from .._base.script_files import is_library

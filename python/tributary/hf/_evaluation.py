@@ -8,8 +8,9 @@ from typing import Any, Callable, Iterator, Optional
 import torch
 import transformers
 
+from .._base.attributes import replacing
 from .._evaluation.divider import Divider
-from .._evaluation.effects import Snapshot, replacing
+from .._evaluation.effects import Snapshot
 from .._evaluation.reader import StandIn, as_loader
 from .._evaluation.undivided import Undivided
 from .._evaluation.work import ASK, Evaluation

@@ -2,12 +2,11 @@
 
 import itertools
 import pickle
-import random
 from typing import Callable, Iterable, Iterator, NamedTuple, Optional
 
-import numpy as np
 import torch
 
+from .._base.generators import global_states
 from .._base.once import WarnOnce
 from .._base.pipelines import is_pipeline
 from ._stream_reader import KEEPS_STATE, Place, Reader, Rows
@@ -132,15 +131,11 @@ class _ReadAhead(torch.utils.data.IterableDataset):
             yield f"torch {torch.__version__} would change its order"
             return
         rows = self._reader.open(self._place)
-        before = _generator_states()
+        before = global_states([torch.default_generator])
         for row in itertools.chain(rows, [None]):  # The examples after the last whole row may draw numbers too.
-            if _generator_states() != before:
+            if before.have_changed():
                 yield "it draws random numbers, which follow the step"
             elif self._reader.functions.has_changed():
                 yield KEEPS_STATE
             elif row is not None:
                 yield row
-
-
-def _generator_states() -> bytes:
-    return pickle.dumps((random.getstate(), np.random.get_state(), torch.get_rng_state().numpy()))

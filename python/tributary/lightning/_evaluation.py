@@ -7,8 +7,8 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.attributes import replacing
 from .._evaluation.divider import Divider
-from .._evaluation.effects import replacing
 from .._evaluation.reader import StandIn, as_loader
 from .._evaluation.undivided import Undivided
 from .._evaluation.work import Evaluation

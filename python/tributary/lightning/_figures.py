@@ -13,7 +13,7 @@ import functools
 import sys
 from typing import Any, Callable, Iterator, NoReturn, Optional
 
-from .._evaluation.effects import replacing
+from .._base.attributes import replacing
 from .._frameworks.job_state import JobState
 from ..errors import Refused
 from ..torch import Optimizer

@@ -4,7 +4,7 @@ from typing import Any, NamedTuple, Optional
 
 import torch
 
-from .._evaluation.effects import replacing
+from .._base.attributes import replacing
 
 
 class _Update(NamedTuple):

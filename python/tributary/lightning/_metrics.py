@@ -8,7 +8,8 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
-from .._evaluation.effects import Snapshot, replacing
+from .._base.attributes import replacing
+from .._evaluation.effects import Snapshot
 from .._evaluation.undivided import Undivided
 
 MERGES: dict[str, Callable] = {"dim_zero_sum": torch.add, "dim_zero_max": torch.maximum, "dim_zero_min": torch.minimum}

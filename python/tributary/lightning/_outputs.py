@@ -8,8 +8,8 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.attributes import replacing
 from .._base.state_marks import is_missing
-from .._evaluation.effects import replacing
 from .._frameworks.csv_logs import begin_new_versions, is_csv, open_without_deleting
 from .._frameworks.mirror import Mirror
 from .._frameworks.records import Records

@@ -10,11 +10,12 @@ from typing import Any, Callable
 
 import torch
 
+from .._base.attributes import replacing
 from .._base.generators import global_states
 from .._base.guard import guarded
 from .._base.inspection import attributes_of
 from .._base.script_files import is_library
-from .._evaluation.effects import Snapshot, replacing
+from .._evaluation.effects import Snapshot
 from .._launch.turns import FinishedBlock, one_at_a_time
 
 

@@ -16,8 +16,9 @@ from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base.attributes import replacing
 from .._base.script_files import is_library
-from .._evaluation.effects import Snapshot, replacing
+from .._evaluation.effects import Snapshot
 from .._frameworks.job_state import SmallStates
 from .._loop.objects import from_text
 from ._contract import package_of
