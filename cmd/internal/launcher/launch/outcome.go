@@ -20,7 +20,7 @@ type scriptEnd struct {
 	// served has the jobs that the last start has trained, if it failed after their end. That failure counts unless each
 	// of them has had another leader with success.
 	served []string
-	led    []string // the finished jobs that the last start has led
+	led    []string // the finished jobs that the last start has led; a failure counts as for served
 }
 
 // failureOf returns the error of a run whose processes have ended. Processes that failed during training do not count if
@@ -43,7 +43,7 @@ func failureOf(ends []scriptEnd, hasLeader func(job string) bool) error {
 		return ledHere || !hasLeader(job) // Another launcher reports the failure of its own leader.
 	}
 	for i, e := range ends {
-		if e.afterTraining || slices.ContainsFunc(e.served, lacksResult) {
+		if e.afterTraining || e.err != nil && slices.ContainsFunc(slices.Concat(e.served, e.led), lacksResult) {
 			return fmt.Errorf("process %d failed after the job had ended: %w", i, e.err)
 		}
 	}

@@ -20,17 +20,18 @@ func TestFailureOf(t *testing.T) {
 		hasLeader bool
 		fails     bool
 	}{
-		"no failure":                     {ends: []scriptEnd{{}, {}}},
-		"during training, or too late":   {ends: []scriptEnd{{}, {err: crash}}},
-		"a first start":                  {ends: []scriptEnd{{led: j}, {err: crash, afterTraining: true}}, hasLeader: true, fails: true},
-		"all":                            {ends: []scriptEnd{{err: crash}, {err: crash}}, fails: true},
-		"the cause of a halt":            {ends: []scriptEnd{{err: raised("tributary.errors.Halted: no")}, {err: crash}}, fails: true},
-		"a restarted leader":             {ends: []scriptEnd{{}, {err: crash, served: j, led: j}}, hasLeader: true, fails: true},
-		"a leader after that one":        {ends: []scriptEnd{{err: crash, served: j, led: j}, {led: j}}, hasLeader: true},
-		"a leader beside the failed one": {ends: []scriptEnd{{led: j}, {err: crash, served: j}}},
-		"a leader of another job":        {ends: []scriptEnd{{led: both[:1]}, {err: crash, served: both, led: j}}, hasLeader: true, fails: true},
-		"no leader":                      {ends: []scriptEnd{{}, {err: crash, served: j}}, fails: true},
-		"a leader of another launcher":   {ends: []scriptEnd{{}, {err: crash, served: j}}, hasLeader: true},
+		"no failure":                           {ends: []scriptEnd{{}, {}}},
+		"during training, or too late":         {ends: []scriptEnd{{}, {err: crash}}},
+		"a first start":                        {ends: []scriptEnd{{led: j}, {err: crash, afterTraining: true}}, hasLeader: true, fails: true},
+		"all":                                  {ends: []scriptEnd{{err: crash}, {err: crash}}, fails: true},
+		"the cause of a halt":                  {ends: []scriptEnd{{err: raised("tributary.errors.Halted: no")}, {err: crash}}, fails: true},
+		"a restarted leader":                   {ends: []scriptEnd{{}, {err: crash, served: j, led: j}}, hasLeader: true, fails: true},
+		"a leader that came too late to train": {ends: []scriptEnd{{}, {err: crash, led: j}}, hasLeader: true, fails: true},
+		"a leader after that one":              {ends: []scriptEnd{{err: crash, served: j, led: j}, {led: j}}, hasLeader: true},
+		"a leader beside the failed one":       {ends: []scriptEnd{{led: j}, {err: crash, served: j}}},
+		"a leader of another job":              {ends: []scriptEnd{{led: both[:1]}, {err: crash, served: both, led: j}}, hasLeader: true, fails: true},
+		"no leader":                            {ends: []scriptEnd{{}, {err: crash, served: j}}, fails: true},
+		"a leader of another launcher":         {ends: []scriptEnd{{}, {err: crash, served: j}}, hasLeader: true},
 	} {
 		if err := failureOf(c.ends, func(string) bool { return c.hasLeader }); errors.Is(err, crash) != c.fails {
 			t.Errorf("%s: got %v", name, err)
