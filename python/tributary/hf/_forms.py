@@ -126,12 +126,10 @@ class Ranked(Form):
     def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
         self._loop.follows = self._loop.loads = True
         self._loop.replay.allowed = False
-        checks = self._loop.checks
         if checked is None:
             self._loop.notes.common.mine["the digest of the sampler's order"] = data.digest()
         else:
-            checks.program.loads(*checked, seed, None)
-            checks.last_batch.loads(checked[0], has_sampler=False)
+            self._loop.checks.loader_made(*checked, seed, None)
         source = f"{data.batches} batches, seed {seed}"
 
         def again(rank: int, job_step: int) -> Iterator:
@@ -142,14 +140,14 @@ class Ranked(Form):
             rank = self._outer.unit[0]
             step = first + self.step
             begins_unit = checked is not None and self.step % self._every == 0
-            checks.data_planned(lambda: data.describe(first, self._every))
+            self._loop.checks.data_planned(lambda: data.describe(first, self._every))
             if begins_unit:
-                checks.last_batch.compare(source, functools.partial(again, rank))
+                self._loop.checks.first_batch_due(source, functools.partial(again, rank))
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
-                checks.batch(batch, "sampler")
+                self._loop.checks.batch(batch, "sampler")
                 if begins_unit and k == 0:
-                    checks.last_batch.note(source, batch)
+                    self._loop.checks.first_batch(source, batch)
                 self._outer.seed_unit(seed)
                 yield batch
 

@@ -1,6 +1,6 @@
 """The events of a training loop that a check can observe."""
 
-from typing import Callable, NamedTuple, Optional, SupportsFloat
+from typing import Any, Callable, Iterator, NamedTuple, Optional, SupportsFloat
 
 import torch
 
@@ -45,6 +45,9 @@ class Check:
     def data_planned(self, describe: Callable[[], Data]) -> None:
         """A trainer is about to load batches. `describe` computes the data of the job's first step."""
 
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
+        """The loop has a new loader. `sampler` is the digest of its order, if the script chooses that."""
+
     def placed(self, devices: set[torch.device]) -> None:
         """The process's first unit has found the model on these devices."""
 
@@ -53,6 +56,12 @@ class Check:
 
     def began(self) -> None:
         """The model and `store=` are ready for the forward pass. Late units and DiLoCo's rounds lack this event."""
+
+    def first_batch_due(self, source: str, read: Callable[[int], Iterator]) -> None:
+        """The unit's first batch is about to be read. `read(step)` yields that of an earlier step again and again."""
+
+    def first_batch(self, source: str, batch: object) -> None:
+        """The unit's first batch has been read. `source` names the order of its loader."""
 
     def batch(self, batch: object, source: str) -> None:
         """The loop is about to get a batch. `source` names its loader in all processes."""

@@ -16,6 +16,7 @@ import torch
 from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.notes import Notes
+from .check import UnguardedCheck
 from .examples import digest_of_batch
 from .same_program import RESTART_ADVICE
 
@@ -25,7 +26,7 @@ READS = 4  # A batch is known to repeat if this many reads agree.
 _GENERATORS = (random.Random, np.random.Generator, np.random.RandomState, torch.Generator)
 
 
-class LastBatch:
+class LastBatch(UnguardedCheck):
     """Notes and compares the batches of the first loader of a loop."""
 
     def __init__(self, member: Member, notes: Notes) -> None:
@@ -35,14 +36,13 @@ class LastBatch:
         self._settings: Optional[list] = None  # of the data set before the loop; None if it is not checked
         self._compares = "TRIBUTARY_RUN_RESTARTED" not in os.environ
 
-    def loads(self, dataset: Any, has_sampler: bool) -> None:
-        """Takes note of a new loader. A sampler may have state, so its earlier batches cannot be read again."""
-        is_checked = self._dataset is None and not has_sampler and self._member.site.size == 1
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
+        """A sampler may have state, so its earlier batches cannot be read again."""
+        is_checked = self._dataset is None and sampler is None and self._member.site.size == 1
         self._settings = _settings_of(dataset) if is_checked else None
         self._dataset = dataset
 
-    def compare(self, source: str, read: Callable[[int], Iterator]) -> None:
-        """Is called before a unit's first batch. `read(step)` yields that batch of an earlier step again and again."""
+    def first_batch_due(self, source: str, read: Callable[[int], Iterator]) -> None:
         compares, self._compares = self._compares, False
         if not compares or not self._is_unchanged() or not self._notes.earlier_program():
             return
@@ -58,8 +58,7 @@ class LastBatch:
                 f"{RESTART_ADVICE}",
             )
 
-    def note(self, source: str, batch: object) -> None:
-        """Is called with a unit's first batch."""
+    def first_batch(self, source: str, batch: object) -> None:
         notes, step = self._notes.of_rank(), self._member.due.step
         if self._settings is not None and (step % EVERY == 0 or "batch" not in notes or not self._member.pushed):
             if self._is_unchanged():

@@ -40,7 +40,6 @@ class LoopChecks(Check):
     ) -> None:
         self.backward_steps = BackwardSteps(member, tensors)
         self.program = SameProgram(member, notes)
-        self.last_batch = LastBatch(member, notes)
         self.drill = Drill(member, description, tensors, rates)
         self.recipe = Recipe(member, description, rates)
         self.streams = CoarseState(member, description)
@@ -64,6 +63,7 @@ class LoopChecks(Check):
             _made(LargeIntegers, member, tensors),
             Conversions(member, tensors.named_parameters),
             self.program,
+            LastBatch(member, notes),
             _made(Mixing, member, tensors, description.options["settings"]),
             _made(Outsiders, member, tensors.all),
             self.recipe,

@@ -42,8 +42,7 @@ class SameProgram(UnguardedCheck):
         if FROZEN in self._mine:
             notes.program["frozen"] = self._mine[FROZEN]
 
-    def loads(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
-        """Takes note of a new loader. `sampler` is the digest of its order, if the script chooses that."""
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
         examples = guarded(digest_of_examples, otherwise="")(dataset)
         self._mine.update({"the batch size": batch_size, LENGTH: len(dataset), EXAMPLES: examples})
         self._mine.update({"the loader's seed": seed, GROUP: self._member.site.size})
