@@ -23,7 +23,7 @@ E2E_FAILURES = damage drain failover full kill replicas stop unfit
 E2E_STORAGE = backup export first initial released restore table unpack upgrade
 E2E_TRAINING = clients decentralized federated matrix policies privacy search secure tune
 # .ci/run has run the whole of a file that does not mention the tier.
-e2e_tests = '^($(shell grep -lF tier. $(1:%=e2e/%*_test.go) | xargs awk -F '[^A-Za-z0-9_]' '/^func Test/ { print $$2 }' | paste -sd '|' -))$$'
+e2e_tests = '^($(shell grep -lF tier. $(1:%=internal/test/e2e/%*_test.go) | xargs awk -F '[^A-Za-z0-9_]' '/^func Test/ { print $$2 }' | paste -sd '|' -))$$'
 
 RCLONE_ENV ?= $(dir $(CURRENT_ENV))rclone
 
@@ -32,19 +32,19 @@ rclone:
 	"$(RCLONE_ENV)/bin/rclone" version
 
 long-e2e-network: ## real processes: brokers, partitions and credentials
-	$(LONG_TEST) -run $(call e2e_tests,$(E2E_NETWORK)) ./e2e
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_NETWORK)) ./internal/test/e2e
 
 long-e2e-failures: ## real processes: kills, failovers and failing disks
-	$(LONG_TEST) -run $(call e2e_tests,$(E2E_FAILURES)) ./e2e
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_FAILURES)) ./internal/test/e2e
 
 long-e2e-storage: rclone ## real processes: backups, exports, released stores and upgrades; needs micromamba
-	PATH="$(RCLONE_ENV)/bin:$$PATH" $(LONG_TEST) -run $(call e2e_tests,$(E2E_STORAGE)) ./e2e
+	PATH="$(RCLONE_ENV)/bin:$$PATH" $(LONG_TEST) -run $(call e2e_tests,$(E2E_STORAGE)) ./internal/test/e2e
 
 long-e2e-training: ## real processes: the results of each kind of job
-	$(LONG_TEST) -run $(call e2e_tests,$(E2E_TRAINING)) ./e2e
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_TRAINING)) ./internal/test/e2e
 
 long-e2e-commands: ## real processes: commands, large clusters, and all other tests of e2e
-	$(LONG_TEST) -run $(call e2e_tests,*) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./e2e
+	$(LONG_TEST) -run $(call e2e_tests,*) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./internal/test/e2e
 
 long-pages: ## the commands of all pages
 	TRIBUTARY_LONG=1 $(MAKE) test-pages
@@ -59,24 +59,25 @@ long-compose: ## deploy/compose.yaml on the volumes of the latest release; needs
 	TRIBUTARY_LONG=1 $(MAKE) compose-test
 
 long-cluster: ## brokers, connections and servers
-	$(LONG_TEST) ./cluster/... ./comm/...
+	$(LONG_TEST) ./cluster/... ./comm/... ./internal/server/...
 
 long-commands: ## commands, examples, the advice in messages, and the builds for other systems
 	GOOS=windows $(PLAIN) build ./...
 	GOOS=darwin GOARCH=arm64 $(PLAIN) build ./...
-	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
+	$(LONG_TEST) ./cmd/... ./examples/... ./internal/test/e2e/advice
 
 long-libraries: ## the packages that no other stage has, and the loops of other processors
 	@# not from the cache, which does not see a variable that is read before main
-	TRIBUTARY_VEC=portable $(PLAIN) $(TEST) -count=1 ./internal/vec
-	TRIBUTARY_VEC=avx2 $(PLAIN) $(TEST) -count=1 ./internal/vec
-	$(LONG_TEST) $(filter-out $(addprefix tributary/,sim/% worker cluster/% comm comm/% cmd/% examples/% e2e e2e/%),$(PACKAGES))
+	TRIBUTARY_VEC=portable $(PLAIN) $(TEST) -count=1 ./internal/base/vec
+	TRIBUTARY_VEC=avx2 $(PLAIN) $(TEST) -count=1 ./internal/base/vec
+	$(LONG_TEST) $(filter-out $(addprefix tributary/,sim/% worker cluster/% comm comm/% cmd/% examples/% \
+		internal/sim/% internal/server/% internal/test/e2e%),$(PACKAGES))
 
 long-worker: ## every objective on the built-in worker, with planted faults
 	$(LONG_TEST) ./worker
 
 long-simulations: ## the simulations, with planted faults
-	$(LONG_TEST) ./sim/...
+	$(LONG_TEST) ./sim/... ./internal/sim/...
 
 # .ci/run has run the whole of a module that does not mention the long tier.
 LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
@@ -112,23 +113,24 @@ long-python-old: test-python ## the core of the package with the torch of PYTHON
 soak-faults: faults ## make faults
 
 soak-packages: ## the Go packages with many more draws, and ten minutes of jobs on one server
-	$(SOAK_TEST) -skip TestPlanted $(filter-out tributary/e2e%,$(PACKAGES))
+	$(SOAK_TEST) -skip TestPlanted $(filter-out tributary/internal/test/e2e%,$(PACKAGES))
 
 soak-e2e: ## real processes with hundreds of kills, and with large models
-	$(SOAK_TEST) ./e2e
+	$(SOAK_TEST) ./internal/test/e2e
 
 soak-race-e2e: ## test-e2e with the race detector in every process
 	$(SAY_RACE)
-	$(RACE_TEST) -timeout 120m ./e2e
+	$(RACE_TEST) -timeout 120m ./internal/test/e2e
 
 soak-race-commands: ## all commands and the fault simulation with the race detector
 	$(SAY_RACE)
-	$(RACE_TEST) $(QUICK) ./cmd/... ./examples/regression ./internal/... ./privacy
-	$(RACE_TEST) -run 'TestFactors|TestSeeds' ./optim ./sim/faults
+	$(RACE_TEST) $(QUICK) ./cmd/... ./examples/regression ./internal/base/... ./internal/core/login ./internal/core/mask ./internal/core/privacy \
+		./internal/tools/... ./internal/test/bubble ./internal/test/tier
+	$(RACE_TEST) -run 'TestFactors|TestSeeds' ./optim ./internal/sim/faults
 
 soak-kernels: ## the update and aggregation rules with the loops of other processors
-	TRIBUTARY_VEC=portable $(SOAK_TEST) ./optim ./aggregate
-	TRIBUTARY_VEC=avx2 $(SOAK_TEST) ./optim ./aggregate
+	TRIBUTARY_VEC=portable $(SOAK_TEST) ./optim ./internal/core/aggregate
+	TRIBUTARY_VEC=avx2 $(SOAK_TEST) ./optim ./internal/core/aggregate
 
 soak-fuzz: fuzz ## make fuzz
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // PieceLen is the size in bytes of the pieces in which a job's initial checkpoint (step 0) is uploaded. It is well

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // streamOf is the file of a first checkpoint.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // bringBack moves checkpoint files out of the left-behind folder if the job retains them again, as after `resume

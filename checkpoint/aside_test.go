@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // A checkpoint that the job returns to leaves left-behind, unless the file there is another job's.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // A replica of a checkpoint file on another server has the same name and the same bytes.

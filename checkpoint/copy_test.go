@@ -7,8 +7,8 @@ import (
 	"os"
 	"testing"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 var copied = ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: 5}, Shard: 2}

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 // A draft lets a submitter that can reach a server's folder write an [Arrival] itself, before it knows the digest. It

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // What a killed process left of files that it did not finish goes at the next

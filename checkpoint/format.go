@@ -10,8 +10,8 @@ import (
 	"os"
 	"runtime/debug"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // A checkpoint file is a bbolt database followed by a trailer, called the seal:

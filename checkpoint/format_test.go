@@ -13,10 +13,10 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"tributary/internal/tier"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/test/tier"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 const aJob = `{"name":"job","numerics":3,"spec":{"match":"<a&b>"}}`

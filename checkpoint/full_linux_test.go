@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"testing"
 
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 const inside = "TRIBUTARY_TEST_FULL_DISK"

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"testing"
 
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 func must(t *testing.T, errs ...error) {

@@ -8,8 +8,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // Held is an open checkpoint file, which stays readable after the job has removed it.

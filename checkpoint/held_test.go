@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // holdBytes holds a file with the given content as the part `copied` of the job "ours", and then removes the file.

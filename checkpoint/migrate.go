@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // The first release (84be7ef) stored checkpoints in the format of [Encode], under other file names and without marker

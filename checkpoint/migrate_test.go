@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // first makes a folder as the first released version left it, with two cuts of shard 2.

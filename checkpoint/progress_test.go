@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // Syncing and verifying a large file report their progress, from 0 to all that the seal covers.

@@ -12,8 +12,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // Read reads one shard's part of checkpoint id like [Dir.Load], but holds only one section in memory at a time. It

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // RemovePart deletes one shard's file of checkpoint id.

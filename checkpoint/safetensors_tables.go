@@ -3,8 +3,8 @@ package checkpoint
 import (
 	"fmt"
 
+	"tributary/internal/core/table"
 	"tributary/layout"
-	"tributary/table"
 )
 
 // The tensors of an exported table are named as the table, with these suffixes.

@@ -7,9 +7,9 @@ import (
 	"reflect"
 	"testing"
 
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 func sample() []snapshot.Section {

@@ -8,8 +8,8 @@ import (
 	"io"
 	"os"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // streamed is the number of the sequential checkpoint format, which needs memory for only one section at a time:

@@ -10,9 +10,9 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"tributary/internal/atomicfile"
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/base/atomicfile"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // Writer writes one shard's part of a checkpoint in batches of sections, so that the whole part is never in memory. The

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 // A file of 32 MiB is written, verified, read and found damaged with a small part of that in memory.

@@ -3,8 +3,8 @@ package client
 import (
 	"context"
 
+	"tributary/internal/base/role"
 	"tributary/optim"
-	"tributary/role"
 )
 
 // AbandonSlot leaves the worker as a call of [Worker.Slot] does that fails before its answer arrives, as at the job's end.

@@ -6,7 +6,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // heartbeat holds the content of the worker's heartbeats. The session's goroutine sets it and another goroutine sends

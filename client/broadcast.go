@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // A server broadcasts through the broker only if a worker that serves a rank has no direct connection. A worker that

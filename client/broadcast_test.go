@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // No shard broadcasts the chunks that the checkpoint of a stop in place holds ahead. The worker needs no timer for them.

@@ -3,7 +3,7 @@ package client
 import (
 	"slices"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/internal/core/aggregate"
 	"tributary/job/plan"
 )
 

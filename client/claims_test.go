@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // core is the state that all parts of a session share: the job, its decisions, the shards and the outgoing messages.

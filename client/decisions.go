@@ -2,7 +2,7 @@ package client
 
 import (
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // handleDecisions applies the decisions in m that are next in order, and requests any missing ones.

@@ -7,10 +7,10 @@ import (
 	"unsafe"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
+	"tributary/internal/base/role"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/role"
 )
 
 // destinations lets connections receive parameters directly into the session's version buffers, which saves a copy. At

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 )
 
 // paramsOf is the header of a chunk of parameters.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
 	"tributary/layout"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // download tracks the chunks of one model-sized vector that is being fetched from the shards: a version of the

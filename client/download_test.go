@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"tributary/internal/core/protocol"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // TestDownload: what is wanted, what came, what was lost, and what is overdue.

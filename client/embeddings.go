@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"tributary/comm/wire"
-	"tributary/internal/vec"
-	"tributary/protocol"
-	"tributary/table"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/table"
 )
 
 // EmbeddingGrad holds gradients for rows of one embedding table. The ids may be in any order. The gradients of an id

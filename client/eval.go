@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/role"
 )
 
 // evaluation is a download of a vector other than the training parameters: the evaluation parameters, a reference model

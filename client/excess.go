@@ -2,7 +2,7 @@ package client
 
 import (
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // warnOfExcess warns the application, once, if the coordinator's message m says that the job's states exceed the

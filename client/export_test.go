@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // A chunk that is lost holds the others back: the model is written in order, and no more than a window waits in memory.

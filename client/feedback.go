@@ -4,11 +4,11 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
-	"tributary/internal/vec"
+	"tributary/internal/base/packed"
+	"tributary/internal/base/role"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/protocol"
 	"tributary/layout"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // feedback is the error-feedback state of one rank. The residual e, which compression has dropped so far, is added to

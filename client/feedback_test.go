@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
-	"tributary/internal/rng"
+	"tributary/internal/base/packed"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // feeder is a session that serves rank 0 of a model with a buffer in it.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/optim"
 )
 

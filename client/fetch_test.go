@@ -11,12 +11,12 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/ledger"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // archive is the far side of Fetch: a coordinator's decisions and the chunks of

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job/plan"
 )
 

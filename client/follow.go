@@ -7,9 +7,9 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
 	"tributary/job/plan"
 	"tributary/optim"
-	"tributary/role"
 )
 
 // Errors of [Follow].

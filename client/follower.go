@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/measure"
 )
 

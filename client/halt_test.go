@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 const refusedGradient = `rank 0, step 0: grad of tensor "w" is not finite at element 1`

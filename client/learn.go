@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"tributary/comm"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // everyFourSteps makes a job of learners whose commits copy the parameters of a single learner.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/protocol"
-	"tributary/round"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 )
 
 // Learner is the pure state machine with which a [Session] takes part in a DiLoCo job with fragments. The application

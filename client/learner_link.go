@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // link detects which of a learner's requests were lost or rejected. A shard replies in order, so a request that is

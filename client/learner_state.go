@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // ErrDiverged ends a learner whose parameters are not finite.

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // A job is full only if every stream has a learner of its own.

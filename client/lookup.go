@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // Lookup names rows of one embedding table, and receives them.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/role"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
 )
 
 // FuzzRowMessages replaces the payload and the numbers of each message about rows. No shard and no session may panic.

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/table"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/role"
-	"tributary/table"
 )
 
 // oneRank starts a job with one rank on two shards, and returns the first work of its first worker.

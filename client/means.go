@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"tributary/comm/wire"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 )
 
 // readMapped returns what another process sees if it maps the parts over each other.

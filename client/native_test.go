@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/optim"
 )
 

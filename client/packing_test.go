@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/job"
 	"tributary/layout"
 )

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // Most waits are for a slower worker or a loading shard, and then all workers wait at once. So a worker that repeats a

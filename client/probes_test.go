@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // onTwoServers puts the shards 0 and 2 on one server, and shard 1 on another.

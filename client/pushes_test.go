@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // pushesAlone returns the part without a session. The application computes step 3 of rank 0, and the job's only shard

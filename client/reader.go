@@ -8,11 +8,11 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/role"
 )
 
 // Reader reads a job's record and models without joining the job. It uses only the subjects of a worker, so it works

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/round"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 )
 
 // reportFailureEvery is the interval at which a failing site repeats its report. A report may be lost, the coordinator

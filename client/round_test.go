@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // open begins a round: its clients take the ranks, and this worker serves all of them.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // sourceChecksum returns the checksum of x before stochastic rounding, so that shards can detect ranks that push

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/internal/mask"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/mask"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/protocol"
 )
 
 // SiteKeys are a site's own files for a job with secure_sum. A worker that has them sends only masked updates, and

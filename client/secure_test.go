@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/mask"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/mask"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/optim"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"tributary/client"
 	"tributary/comm"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

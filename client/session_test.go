@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 const retry = 100 * time.Millisecond

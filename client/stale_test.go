@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // site returns a registered client that has pushed its first round as far as its window allows.

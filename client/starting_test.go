@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"tributary/comm"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // A worker that knows that its job exists gives the coordinator time to start, and does not doubt the submission.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 	"tributary/measure"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/protocol"
 )
 
 // A state travels when it changes, and else only its length and checksums.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 var (

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // memberOf is a member of submission 7 that serves rank 0.

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/shard"
-	"tributary/snapshot"
 )
 
 // rig runs a compiled job on real shards and sessions. It plays the coordinator, and delivers messages in order.

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/table"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/table"
 )
 
 const (

@@ -2,7 +2,7 @@ package client
 
 import (
 	"tributary/comm/wire"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/optim"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job"
 	"tributary/layout"
 )

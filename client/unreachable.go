@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // unreachable describes the servers whose tensors the broker carries because connecting to them has failed. It returns

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // A worker that joins during a move may get its ranks only afterwards. More ranks would not shorten that wait.

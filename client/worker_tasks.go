@@ -3,8 +3,8 @@ package client
 import (
 	"runtime"
 
-	"tributary/internal/packed"
-	"tributary/internal/shm"
+	"tributary/internal/base/packed"
+	"tributary/internal/base/shm"
 )
 
 // leastTask is the number of values from which a task takes much longer than passing it to another goroutine.

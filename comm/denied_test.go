@@ -15,7 +15,7 @@ import (
 	"tributary/comm/broker"
 	"tributary/comm/keys"
 	"tributary/comm/wire"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 // logLines passes each line of a log to a channel.

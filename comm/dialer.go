@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm/credentials"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // redialer creates the successive sockets of one NATS connection. It closes the previous socket itself, because nats.go

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm"
-	"tributary/comm/commtest"
 	"tributary/comm/wire"
+	"tributary/internal/test/commtest"
 )
 
 func TestMemory(t *testing.T) {

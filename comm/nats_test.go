@@ -17,9 +17,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
-	"tributary/comm/commtest"
 	"tributary/comm/wire"
-	"tributary/internal/ports"
+	"tributary/internal/test/commtest"
+	"tributary/internal/test/ports"
 )
 
 // patience only ends tests that would otherwise hang.

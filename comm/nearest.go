@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // Leaving a silent broker takes seconds, in which a job waits for the client. So a client prefers the broker on its own

@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 // withOwnToken makes a connection without any credential send the token of this user's own broker, if its socket leads

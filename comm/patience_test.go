@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestDialTriesUntilWaitHasPassed(t *testing.T) {

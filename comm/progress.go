@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // MinRate is the speed, in bytes per second, below which a transfer does not count as making progress.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"tributary/comm/credentials"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // WebSocketProxy returns the HTTP proxy through which a WebSocket connection reaches the broker at HOST:PORT, or nil. It

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm/credentials"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // The connection moves away from a silent broker after probeAfter + greetingGrace, plus at most one watchEvery.

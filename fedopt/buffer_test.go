@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/round"
 )
 
 // A buffered job, with clients that take 1 to 9 seconds, all of which push the same

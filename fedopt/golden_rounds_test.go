@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/aggregate"
 	"tributary/layout"
 	"tributary/optim"
 )

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 )
 

@@ -1,6 +1,6 @@
 package fedopt
 
-import "tributary/internal/vec"
+import "tributary/internal/base/vec"
 
 // A client with a training loop of its own follows a [Method] if it adds shift + pull·(w − x) to the gradient of each
 // step, where x are the parameters that the round began with. The functions of this file do the rest.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
 	"tributary/optim"
 )
 

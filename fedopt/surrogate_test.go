@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	files "tributary/internal/golden"
+	files "tributary/internal/test/golden"
 )
 
 // TestGoldenSurrogate replays sso.json: a linear model, a batch a step, one step a round.

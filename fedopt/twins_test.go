@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/internal/core/aggregate"
 	"tributary/layout"
 	"tributary/optim"
 )

@@ -3,7 +3,7 @@ package job
 import (
 	"fmt"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // HasBundles reports whether the job takes the mean within bundles of ranks first, so that workers can push that mean.

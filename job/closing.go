@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 	"tributary/optim"
-	"tributary/round"
 )
 
 // Closing is the straggler policy: it sets when a step or round commits without all contributions. By default it waits

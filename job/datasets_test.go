@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 func TestEveryDataSetIsDescribed(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"tributary/internal/core/round"
 	"tributary/optim"
-	"tributary/round"
 )
 
 // DiLoCo configures asynchronous local training (docs/diloco.md). Each worker is a learner that trains at its own

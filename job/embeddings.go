@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"tributary/internal/core/table"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/table"
 )
 
 // Embedding describes an embedding table, which lives only on the servers and has a row for each id that was pushed.

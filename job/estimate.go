@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"tributary/estimate"
+	"tributary/internal/research/estimate"
 	"tributary/layout"
 	"tributary/optim"
 )

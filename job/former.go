@@ -3,7 +3,7 @@ package job
 import (
 	"reflect"
 
-	"tributary/internal/exact"
+	"tributary/internal/base/exact"
 )
 
 // DefaultsVersion identifies the defaults with which a job was submitted. A release that changes a default adds a

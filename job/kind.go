@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"slices"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 )
 
 // Kind identifies the workload of a job: what its ranks compute in each step.

@@ -6,12 +6,12 @@ import (
 	"math"
 	"strconv"
 
-	"tributary/aggregate"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/privacy"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"
-	"tributary/privacy"
 )
 
 // Privacy makes a federated job differentially private for each client; see docs/privacy.md.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 
-	"tributary/internal/reading"
+	"tributary/internal/base/reading"
 )
 
 // These are the values of data.scaling.

@@ -3,12 +3,12 @@ package job
 import (
 	"slices"
 
-	"tributary/estimate"
-	"tributary/internal/seeded"
+	"tributary/internal/base/seeded"
+	"tributary/internal/builtin/search"
+	"tributary/internal/research/estimate"
 	"tributary/measure"
 	"tributary/objective"
 	"tributary/optim"
-	"tributary/search"
 	"tributary/world"
 )
 

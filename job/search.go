@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/aggregate"
-	"tributary/ledger"
+	"tributary/internal/builtin/search"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/search"
 )
 
 // IsSearch reports whether the job is a hyperparameter search. The other fields then describe one trial.

@@ -4,9 +4,9 @@ import (
 	"math"
 	"reflect"
 
-	"tributary/internal/arguments"
+	"tributary/internal/base/arguments"
+	"tributary/internal/builtin/search"
 	"tributary/measure"
-	"tributary/search"
 )
 
 // A search with search.command tunes a user's program. The job then has no model and no data of its own.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/internal/mask"
+	"tributary/internal/core/mask"
 	"tributary/layout"
 	"tributary/optim"
 )

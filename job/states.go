@@ -3,8 +3,8 @@ package job
 import (
 	"cmp"
 
+	"tributary/internal/core/protocol"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // bytesPerValue is the size of a float32 value in a state.

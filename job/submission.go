@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // SubmissionID identifies one submission of a job.

@@ -3,7 +3,7 @@ package layout
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // A layout depends on nothing but random numbers.

@@ -3,7 +3,7 @@ package layout
 import (
 	"math"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // InitParams fills dst with the initial parameters of the global range r.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 func TestDeps(t *testing.T) {

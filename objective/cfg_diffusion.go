@@ -1,7 +1,7 @@
 package objective
 
 import (
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 	"tributary/tape"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 	"tributary/tape"
 )

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 	"tributary/tape"
 )

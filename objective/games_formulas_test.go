@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/golden"
+	"tributary/internal/test/golden"
 	"tributary/objective"
 	"tributary/optim"
 	"tributary/tape"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/internal/golden"
+	"tributary/internal/test/golden"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"

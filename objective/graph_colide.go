@@ -24,7 +24,7 @@ func init() {
 
 The updates are cut into equal stages; in each the last two terms count ten times more than before, and s is smaller by 0.1.`,
 		Notes: []string{
-			"Servers take no step back: where W has left the domain of the logarithm, s grows until it is inside. graph.Colide has the authors' loop with its backtracking.",
+			"Servers take no step back: where W has left the domain of the logarithm, s grows until it is inside. examples/search/orders.go runs the authors' loop with its backtracking.",
 			"The authors divide μ by ten and restart Adam. The ratio is the same here, and Adam needs no restart.",
 			"σ is that of a rank's batch. A gradient inverts a matrix of d×d.",
 		},

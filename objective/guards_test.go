@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/tape"
 )
 

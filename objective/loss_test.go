@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"tributary/train"
+	"tributary/internal/builtin/train"
 )
 
 // scores of n examples and k classes, with labels.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // longLists returns neural_ndcg with a batch of lists of the given lengths.

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"

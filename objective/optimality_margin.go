@@ -17,7 +17,7 @@ func init() {
 		Formula: `The scores are the predicted costs c. With the reduced costs m = M·c of the variables outside the optimal basis,
 
     Σ (1 − m_j)₊`,
-		Notes:   []string{"A decision is optimal if no m_j is negative. Weight decay gives the paper's offline form; decide.Margins makes M."},
+		Notes:   []string{"A decision is optimal if no m_j is negative. Weight decay gives the paper's offline form; examples/search/margins.go shows how to make M."},
 		Columns: []string{ReducedCosts}, Flat: true,
 		Problem: Problem{Data: "knapsacks",
 			Measures: []measure.Measure{{Name: "optimal", Title: "optimal decisions", Unit: measure.Percent, Better: measure.Higher}, measure.TestLoss},

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	goldenfiles "tributary/internal/golden"
+	goldenfiles "tributary/internal/test/golden"
 	"tributary/optim"
 	"tributary/tape"
 )

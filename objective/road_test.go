@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/tape"
 )
 

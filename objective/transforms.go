@@ -3,7 +3,7 @@ package objective
 import (
 	"math"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 )
 

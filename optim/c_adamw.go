@@ -3,7 +3,7 @@ package optim
 import (
 	"math"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 func init() {

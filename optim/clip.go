@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/layout"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"strings"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/layout"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // w ← w − lr/(t+k0)^τ·(g + σ·z), with z drawn by seed, update, name of the tensor

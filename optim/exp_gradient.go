@@ -1,8 +1,8 @@
 package optim
 
 import (
-	"tributary/internal/portable"
-	"tributary/internal/vec"
+	"tributary/internal/base/portable"
+	"tributary/internal/base/vec"
 )
 
 func init() {

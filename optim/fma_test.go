@@ -13,10 +13,10 @@ import (
 
 // The compiler may fuse a product with the addition that uses it, across
 // statements too, unless the product is converted explicitly. So every product
-// of floats in this package, in aggregate with its solvers and in internal/vec must be the
+// of floats in this package, in aggregate with its solvers and in internal/base/vec must be the
 // argument of a conversion, or a factor of another product or quotient (C18).
 func TestNoFusedMultiplyAdd(t *testing.T) {
-	for _, dir := range []string{".", "../aggregate", "../aggregate/solve", "../internal/vec"} {
+	for _, dir := range []string{".", "../internal/core/aggregate", "../internal/base/solve", "../internal/base/vec"} {
 		bare := bareProducts(t, dir, nil)
 		for _, b := range bare {
 			t.Error(b + ": product of floats without explicit rounding")

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	goldenfile "tributary/internal/golden"
+	goldenfile "tributary/internal/test/golden"
 	"tributary/layout"
 )
 

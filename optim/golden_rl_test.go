@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	goldenfile "tributary/internal/golden"
+	goldenfile "tributary/internal/test/golden"
 )
 
 // rlFile is a file of testdata/golden/rl: cases of one rule, each a trajectory.

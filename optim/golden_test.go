@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	goldenfile "tributary/internal/golden"
+	goldenfile "tributary/internal/test/golden"
 	"tributary/layout"
 )
 

@@ -1,6 +1,6 @@
 package optim
 
-import "tributary/internal/vec"
+import "tributary/internal/base/vec"
 
 func init() {
 	Register(Def{

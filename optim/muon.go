@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/layout"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
-	"tributary/internal/rng"
-	"tributary/internal/vec"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/vec"
 )
 
 func init() {

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 func init() {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // Project wraps rule so that all parameters that it publishes are projected onto the convex set c. It returns rule

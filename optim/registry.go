@@ -9,7 +9,7 @@ import (
 
 	"github.com/hbollon/go-edlib"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 )
 
 // Hyper describes one hyper-parameter of a rule.

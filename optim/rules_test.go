@@ -525,7 +525,7 @@ func TestDeps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := []string{"tributary/optim", "tributary/layout", "tributary/role", "tributary/internal/mistake", "tributary/internal/portable", "tributary/internal/rng", "tributary/internal/vec", "golang.org/x/sys/cpu",
+	allowed := []string{"tributary/optim", "tributary/layout", "tributary/internal/base/role", "tributary/internal/base/mistake", "tributary/internal/base/portable", "tributary/internal/base/rng", "tributary/internal/base/vec", "golang.org/x/sys/cpu",
 		"github.com/hbollon/go-edlib", "github.com/hbollon/go-edlib/internal/orderedmap"}
 	for _, p := range strings.Fields(string(out)) {
 		notStd := strings.HasPrefix(p, "tributary/") || strings.Contains(strings.Split(p, "/")[0], ".")

@@ -3,7 +3,7 @@ package optim
 import (
 	"errors"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 )
 
 // Schedule gives the learning rate of update t, counted from 1. It is a pure

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 )
 
 // scheduleCheck collects the problems of a schedule.

@@ -1,6 +1,6 @@
 package optim
 
-import "tributary/internal/vec"
+import "tributary/internal/base/vec"
 
 // scheduleFree holds the parts that the two schedule-free rules share: the average x of the iterates z, weighted by a
 // power of the rate, and the point y between them where gradients are taken. The runner's parameters are y.

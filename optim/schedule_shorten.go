@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"tributary/internal/portable"
+	"tributary/internal/base/portable"
 )
 
 // Shortened returns the schedule for a job of now updates, given one that is valid for was updates. The warm-up, the decay, periods, milestones and

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/mistake"
-	"tributary/internal/portable"
+	"tributary/internal/base/mistake"
+	"tributary/internal/base/portable"
 )
 
 // Set is a convex set that parameters are kept in: each vector, and each row of a matrix, on

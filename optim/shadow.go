@@ -3,7 +3,7 @@ package optim
 import (
 	"fmt"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // ShadowSpec configures a shadow: a second copy of the parameters that follows them. It holds either averaged weights,

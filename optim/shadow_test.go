@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/layout"
 )
 

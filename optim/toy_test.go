@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // toy is a rule as a newcomer would write one: this type and one call of

@@ -1,10 +1,10 @@
 package shard
 
 import (
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/internal/vec"
-	"tributary/ledger"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
 	"tributary/optim"
 )
 

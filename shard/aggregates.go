@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/layout"
-	"tributary/protocol"
-	"tributary/role"
-	"tributary/round"
 )
 
 // A backup does not need the values of every rank, only their aggregate. So a primary validates a push and withholds its

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/ledger"
-	"tributary/round"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 )
 
 func TestHalfAppliedStepNeedsSettingsThatCompleteIt(t *testing.T) {

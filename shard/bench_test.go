@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/round"
 )
 
 // BenchmarkStep is one synchronous step of one shard: pushes of two ranks in,

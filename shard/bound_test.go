@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // Sums in fixed point have room for elements up to a bound. What is beyond it is refused by

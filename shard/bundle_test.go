@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/role"
+	"tributary/internal/base/role"
+	"tributary/internal/core/aggregate"
 )
 
 // pushAs pushes c with an encoding of bundles.

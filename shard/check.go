@@ -3,11 +3,11 @@ package shard
 import (
 	"fmt"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // check validates the encoding, length, checksum and values of a push, and returns [wire.OK] or an error code with an

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
+	"tributary/internal/core/snapshot"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/round"
-	"tributary/snapshot"
 )
 
 // cutJobs are jobs with everything that a cut must hold.

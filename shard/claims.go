@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/shard/model"
+	"tributary/internal/core/ledger"
+	"tributary/shard/internal/model"
 )
 
 // In the second phase of the rule external, every worker has computed the new parameters, and those of rank 0 count. So

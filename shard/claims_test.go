@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 	"tributary/optim"
 )
 

@@ -2,7 +2,7 @@ package shard
 
 import (
 	"tributary/comm/wire"
-	"tributary/round"
+	"tributary/internal/core/round"
 )
 
 // In a federated job, an opaque state belongs to a client, not to the rank that the client fills in a round. The state

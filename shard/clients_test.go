@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // A request for the state of a rank that does not exist, or that the round leaves out, gets an error

@@ -9,9 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
 	"tributary/fedopt"
+	"tributary/internal/core/aggregate"
 	"tributary/optim"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
-	"tributary/shard/model"
+	"tributary/internal/core/protocol"
+	"tributary/shard/internal/model"
 )
 
 // commits sends DiLoCo learners the parameter changes that each round produces.

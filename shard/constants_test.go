@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 func constantsIn(sections []snapshot.Section) []snapshot.Section {

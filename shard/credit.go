@@ -1,6 +1,6 @@
 package shard
 
-import "tributary/round"
+import "tributary/internal/core/round"
 
 // Flow control bounds the memory of staged contributions (C14). For each step that may be staged, each rank has room
 // for Config.Window chunks, and no rank can use another's. Every acknowledgement carries this credit to the worker, but

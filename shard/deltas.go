@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/shard/model"
+	"tributary/shard/internal/model"
 )
 
 // deltas logs every update of a shard's chunks as a difference in bfloat16, and answers followers from these logs. It is

@@ -3,7 +3,7 @@ package shard
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // A shard knows no network, disk, clock or log, nor who owns it.

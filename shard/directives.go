@@ -3,7 +3,7 @@ package shard
 import (
 	"tributary/comm/wire"
 	"tributary/optim"
-	"tributary/shard/model"
+	"tributary/shard/internal/model"
 )
 
 // pushedDirectives are the directives of one contribution, as its header encodes them.

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/snapshot"
 )
 
 // stepWith pushes step t of all ranks, with headers that edit has changed.

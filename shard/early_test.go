@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // pushEarly sends the first chunk of rank 0 as a worker does that knows one view more than the shard.

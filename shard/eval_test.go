@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // evalJob is a job whose point of evaluation is a slot.

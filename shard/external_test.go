@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 	"tributary/optim"
 )
 

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/privacy"
 	"tributary/layout"
-	"tributary/ledger"
 	"tributary/optim"
-	"tributary/privacy"
-	"tributary/shard/model"
+	"tributary/shard/internal/model"
 )
 
 // The worker computes the gradient again when it regains the rank, and the chunks of the two must not be mixed.

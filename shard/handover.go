@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/protocol"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/snapshot"
 )
 
 // In a handover all shards wait before one step, and some restart on other servers (C13). Each old replica leaves a copy

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/protocol"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 )
 
 var bothServers = ledger.PlaceWithBackups([]ledger.Server{{Node: "a"}}, []ledger.Server{{Node: "b"}})

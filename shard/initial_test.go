@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // TestFirstCheckpoint: a job that begins with a checkpoint takes what is in it. Slots that

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/snapshot"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // A step whose rank state is owed is not complete, although all chunks have taken it. A second stop in place therefore

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/round"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/round"
 )
 
 // heardLate are the pairs of rank and share that shard 0 told the coordinator last.

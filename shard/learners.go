@@ -2,7 +2,7 @@ package shard
 
 import (
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // learners holds the components that a shard has only in a job with fragments (DiLoCo).

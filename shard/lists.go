@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
+	"tributary/internal/core/aggregate"
 	"tributary/layout"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/role"
+	"tributary/internal/base/role"
 )
 
 // An entry of the log names every tensor of a contribution by its checksum, not only

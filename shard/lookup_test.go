@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 func TestLookupReadsTheNamedVersion(t *testing.T) {

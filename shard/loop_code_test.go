@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
 	"tributary/optim"
-	"tributary/snapshot"
 )
 
 // jobWith returns a job of two ranks with a constant rate.

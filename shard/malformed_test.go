@@ -11,11 +11,11 @@ import (
 	"pgregory.net/rapid"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
-	"tributary/round"
 )
 
 // Whatever arrives, in whatever order, nothing panics, all memory comes back,

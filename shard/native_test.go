@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
-	"tributary/role"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
 )
 
 func TestOnlyNarrowChunksTravelAsBFloat16(t *testing.T) {

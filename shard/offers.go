@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // offers reports fully received contributions to the coordinator, in jobs where the coordinator chooses the

@@ -3,7 +3,7 @@ package shard
 import (
 	"tributary/comm/wire"
 	"tributary/layout"
-	"tributary/shard/model"
+	"tributary/shard/internal/model"
 )
 
 // A worker may send the first chunks of a gradient while it computes the others. It knows the loss and the unused

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/privacy"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/privacy"
 )
 
 // The accountant covers only the noisy sum, so nothing else that the clients send may change the model.

@@ -2,7 +2,7 @@ package shard
 
 import (
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // promise is the shard's commitment to the coordinator not to close any step at or after step. Only a request with a

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/protocol"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 )
 
 // Two processes of one server can both coordinate for a while. The second one may move a promise only after it has made

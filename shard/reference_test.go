@@ -7,12 +7,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/round"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/round"
 )
 
 // The promise of package optim and this one: for every rule there is, the bits

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/role"
-	"tributary/snapshot"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 )
 
 // What ranks had held back at a cut is handed out to whoever serves them after the job

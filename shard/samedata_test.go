@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
-	"tributary/role"
-	"tributary/round"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 )
 
 // findings returns what each shard has last reported about identical contributions.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
-	"tributary/ledger"
-	"tributary/role"
-	"tributary/snapshot"
 )
 
 // buffered returns the bytes that the shard has copied for checkpoints and not passed to the driver.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
 )
 
 // secureStory is a job of three ranks with a secure sum on one shard.

@@ -7,10 +7,10 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/role"
 )
 
 // TestNoRequestReturnsAnotherSite sends every kind of request that a worker's file allows, as another site, as an

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
-	"tributary/ledger"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/ledger"
 )
 
 // In the second phase of the rule external, the body of a rank's state is its share of the optimizer's state, which every

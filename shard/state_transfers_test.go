@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
-	"tributary/ledger"
-	"tributary/protocol"
-	"tributary/snapshot"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/snapshot"
 )
 
 const testPiece = 8

@@ -2,7 +2,7 @@ package shard
 
 import (
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // state is the opaque state of a rank or a client. An empty part is nil.

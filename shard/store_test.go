@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // beacon tells all shards why decisions are not stored, or that they are.

@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
-	"tributary/role"
-	"tributary/shard/model"
-	"tributary/snapshot"
-	"tributary/table"
+	"tributary/internal/base/role"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
+	"tributary/shard/internal/model"
 )
 
 // In a job with embedding tables, every chunk owns a bucket of each table. A rank pushes a bucket's gradients with its

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/role"
-	"tributary/table"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/table"
 )
 
 // oneTable has rows of one weight, which starts at 10 and falls by each gradient.

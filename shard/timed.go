@@ -3,7 +3,7 @@ package shard
 import (
 	"slices"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // namedSteps holds the steps that coordinators have named for a timed checkpoint in this timeline. A step arrives with

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // name sends all shards a heartbeat that names the step of a timed checkpoint.

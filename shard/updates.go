@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
-	"tributary/role"
+	"tributary/internal/base/role"
+	"tributary/internal/core/ledger"
 )
 
 // updates holds the updates that DiLoCo learners send for upcoming rounds, one per learner and fragment. An update

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // twoFragments makes the chunks 0 and 2 the first fragment, and 1 and 3 the second.

@@ -4,10 +4,10 @@ import (
 	"fmt"
 
 	"tributary/checkpoint"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/train"
 )
 
 // freeze loads the frozen base model that the adapters of m extend, and stores it in spec. It does nothing if m has no

@@ -1,10 +1,10 @@
 package worker
 
 import (
-	"tributary/estimate"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/builtin/train"
+	"tributary/internal/research/estimate"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // batch holds the current examples, together with the model and loss that compute gradients on them. Ranks and

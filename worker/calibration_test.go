@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 )
 

@@ -5,11 +5,11 @@ import (
 	"fmt"
 
 	"tributary/checkpoint"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // These keys of a model file's metadata describe how to rebuild and apply the model.

@@ -3,9 +3,9 @@ package worker
 import (
 	"math"
 
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/round"
-	"tributary/watch"
 )
 
 // ClientEval is the result of evaluating a model on the examples of one client.

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"tributary/checkpoint"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // continualState holds what a continual-learning objective saved about earlier tasks in a model file.

@@ -9,7 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"

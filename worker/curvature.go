@@ -5,9 +5,9 @@ import (
 	"math"
 	"sync"
 
+	"tributary/internal/builtin/train"
+	"tributary/internal/research/landscape"
 	"tributary/measure"
-	"tributary/search/landscape"
-	"tributary/train"
 )
 
 // Curvature describes the first and second derivatives of the loss at a point.

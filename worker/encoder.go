@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"tributary/checkpoint"
+	"tributary/internal/builtin/train"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 var _ train.Featured = (*lossAdapter)(nil)

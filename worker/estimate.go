@@ -1,7 +1,7 @@
 package worker
 
 import (
-	"tributary/estimate"
+	"tributary/internal/research/estimate"
 	"tributary/job"
 	"tributary/objective"
 )

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"tributary/client"
-	"tributary/estimate"
-	"tributary/internal/tier"
+	"tributary/internal/research/estimate"
+	"tributary/internal/test/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

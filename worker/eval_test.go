@@ -4,10 +4,10 @@ import (
 	"testing"
 
 	"tributary/client"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // All phases of an update are taken on the same examples, and no two updates on

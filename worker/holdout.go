@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // holdOut moves a random share of each client's examples from Parts to Held.

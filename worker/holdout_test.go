@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job/jobfile"
 )
 

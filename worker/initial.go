@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // HasInitialParams reports whether the submitter must supply the job's initial parameters, because they come from a

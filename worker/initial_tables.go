@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"tributary/checkpoint"
+	"tributary/internal/core/table"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/table"
 )
 
 // denseInFile returns the layout of the tensors that a job with embedding tables takes from its initial model file.

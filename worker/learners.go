@@ -3,7 +3,7 @@ package worker
 import (
 	"errors"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // LearnerGradient returns the gradient function of simulated DiLoCo learners. The function draws a batch for the

@@ -7,15 +7,15 @@ import (
 	"log/slog"
 	"math"
 
-	"tributary/aggregate"
 	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // ErrNotFinite is returned when training diverges, so that the loss or a metric is NaN or infinite.
@@ -37,7 +37,7 @@ func (t *Task) RunLocal(ctx context.Context, each func(Evaluated) error) ([]floa
 	s := t.Spec
 	switch kind := s.Kind(); {
 	case kind.HasRounds():
-		return nil, fmt.Errorf("job %q has rounds: want package sim/federated", s.Name)
+		return nil, fmt.Errorf("job %q has rounds: want package internal/sim/federated", s.Name)
 	case kind == job.KindSearch:
 		return nil, fmt.Errorf("job %q is a search: want one of its trials", s.Name)
 	case s.Staleness != 0 || s.Closing.Impatient():

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // ownPrefix starts the names that an objective's trainable tensors have in the model.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/objectivetest"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/test/objectivetest"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/layout"

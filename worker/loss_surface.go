@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/builtin/train"
 	"tributary/layout"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // LossSurface evaluates the mean cross-entropy of a fixed sample of training examples at any parameters of the task's

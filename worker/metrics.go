@@ -3,10 +3,10 @@ package worker
 import (
 	"fmt"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/measure"
 	"tributary/objective"
-	"tributary/train"
 )
 
 // MetricsOf returns the metrics of the objective c ([objective.Def.Metrics]) for the model with the given parameters. The

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/layout"
 )

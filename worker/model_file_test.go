@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"tributary/internal/builtin/train"
 	"tributary/layout"
-	"tributary/train"
 )
 
 func must[T any](x T, err error) T {

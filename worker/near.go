@@ -1,6 +1,6 @@
 package worker
 
-import "tributary/train"
+import "tributary/internal/builtin/train"
 
 // near is a model whose loss is a surrogate that approximates a batch's loss around fixed scores; see [train.Near].
 type near struct {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/dataset"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/measure"

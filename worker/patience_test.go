@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestPatienceCountsFromTheLastProgress(t *testing.T) {

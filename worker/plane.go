@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"tributary/checkpoint"
+	"tributary/internal/builtin/search"
+	"tributary/internal/research/landscape"
 	"tributary/layout"
-	"tributary/search"
-	"tributary/search/landscape"
 )
 
 // Read returns the parameters of the model's layers from the safetensors file at path.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // Each of these faults fails a test, of its own package unless another stands before the name.
@@ -24,12 +24,12 @@ func TestPlantedInObjectives(t *testing.T) {
 		{"a shadow one update late", "optim/shadow.go", "r.rate, s.Out)", "r.rate, s.W)", "TestShadow"},
 		{"the part of another rank", "worker/streams.go", "= s.parts[rank][at]", "= s.parts[0][at%len(s.parts[0])]", "TestDraws"},
 
-		// Policies. A stale "as before" is sim/faults/planted/before.txt.
+		// Policies. A stale "as before" is internal/sim/faults/planted/before.txt.
 		{"the present model for the one that sampled", "objective/rl/distribution.go", `b.Get("old_logp").Plus(0)`, "logp(b).Detach()", "TestGolden"},
 		{"truncated for terminated", "world/games.go", "oneIf(m.Terminated)", "oneIf(m.Terminated || m.Truncated)", "TestOnlyTerminationEndsTheFuture"},
 		{"a target one update late", "worker/local.go", "Moves(work.Step)", "Moves(max(1, work.Step)-1)", "cmd/internal/commands/lab TestTargetIsOnTime"},
 		{"the scores of an earlier reference", "worker/rollouts.go", " || !same(s.at, w)", "", "TestReferenceScoresFollow"},
-		{"a rollout drawn anew after a move", "worker/gradient.go", "c.states.load(ctx, w, work, c.stateLen)", "nil", "e2e TestPolicySameBits/ppo_with_kills"},
+		{"a rollout drawn anew after a move", "worker/gradient.go", "c.states.load(ctx, w, work, c.stateLen)", "nil", "internal/test/e2e TestPolicySameBits/ppo_with_kills"},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			file, err := filepath.Abs(filepath.Join("..", f.file))

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/layout"
 	"tributary/measure"
 	"tributary/objective"

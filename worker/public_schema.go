@@ -1,7 +1,7 @@
 package worker
 
 import (
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 )
 

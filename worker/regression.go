@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/measure"
 )

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job/jobfile"
 	"tributary/measure"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

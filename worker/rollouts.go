@@ -10,12 +10,12 @@ import (
 	"sync"
 
 	"tributary/comm/wire"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"
-	"tributary/train"
 	"tributary/world"
 )
 

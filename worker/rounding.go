@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 	"tributary/layout"
 )

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"tributary/client"
+	"tributary/internal/core/protocol"
 	"tributary/job/plan"
-	"tributary/protocol"
 )
 
 // A worker keeps the states of the clients whom it serves, not of all whom it ever served:

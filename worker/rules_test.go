@@ -13,18 +13,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/aggregate"
 	"tributary/checkpoint"
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/builtin/train"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/sim/local"
-	"tributary/train"
 )
 
 // rulesJob is a small network on real data, in so many chunks that matrices

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/objective"
 )

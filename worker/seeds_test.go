@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/seeded"
+	"tributary/internal/base/seeded"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"

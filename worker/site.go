@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"tributary/fedopt"
-	"tributary/internal/exact"
+	"tributary/internal/base/exact"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/round"
-	"tributary/watch"
 )
 
 // A Site trains and evaluates a model on the data of one federated client. A built-in model with a client's file is a

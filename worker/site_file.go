@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"tributary/dataset"
 	"tributary/fedopt"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/measure"

@@ -3,7 +3,7 @@ package worker
 import (
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 func TestSitesKeepTheStatesOfTheFallback(t *testing.T) {

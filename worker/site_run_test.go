@@ -18,13 +18,13 @@ import (
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/fedopt"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/measure"
-	"tributary/sim/federated"
 	"tributary/sim/local"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -3,7 +3,7 @@ package worker
 import (
 	"slices"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/objective"
 )

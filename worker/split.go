@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 )
 

@@ -3,7 +3,7 @@ package worker
 import (
 	"fmt"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 )
 

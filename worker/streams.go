@@ -1,8 +1,8 @@
 package worker
 
 import (
-	"tributary/internal/rng"
-	"tributary/train"
+	"tributary/internal/base/rng"
+	"tributary/internal/builtin/train"
 )
 
 // streams selects the training examples of each rank: its share of all examples, reshuffled in every epoch, or its own

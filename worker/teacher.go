@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"tributary/internal/builtin/train"
 	"tributary/layout"
-	"tributary/train"
 )
 
 // teacher is the trained model whose scores a job distils (`distill`).

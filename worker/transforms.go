@@ -1,8 +1,8 @@
 package worker
 
 import (
+	"tributary/internal/builtin/train"
 	"tributary/objective"
-	"tributary/train"
 )
 
 var _ train.Transformer = (*lossAdapter)(nil)

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"tributary/internal/arguments"
-	"tributary/internal/shell"
+	"tributary/internal/base/arguments"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 )
 
 // TrialRunner runs the trials of a search that tunes a user's command. The command is always the runner's own: the

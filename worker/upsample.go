@@ -3,8 +3,8 @@ package worker
 import (
 	"fmt"
 
-	"tributary/dataset"
-	"tributary/train"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 )
 
 // upsample returns set with a second copy of each training example that the model in file finds hard; see [train.Hard].

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/objective"
 	"tributary/optim"
 )

@@ -11,10 +11,10 @@ import (
 	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/fedopt"
+	"tributary/internal/core/watch"
 	"tributary/job/plan"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/watch"
 )
 
 // federatedWorkload trains clients locally and pushes the change in their parameters. A client is a rank, and a round

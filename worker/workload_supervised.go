@@ -6,8 +6,8 @@ import (
 
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/estimate"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/research/estimate"
 	"tributary/job/plan"
 	"tributary/objective"
 	"tributary/optim"

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"tributary/client"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/search"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/search"
 )
 
 // trialWorkload runs a hyperparameter search. Each rank runs one trial per step and pushes the result as a row of the

@@ -3,7 +3,7 @@ package world
 import (
 	"math"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 )
 

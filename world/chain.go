@@ -1,8 +1,8 @@
 package world
 
 import (
-	"tributary/aggregate/solve"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/solve"
 	"tributary/optim"
 )
 

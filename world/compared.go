@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // comparisons returns the pairs of episodes that the moves compare, with the preferred episode first. An episode that

@@ -1,7 +1,7 @@
 package world
 
 import (
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/optim"
 )
 

@@ -3,7 +3,7 @@ package world
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // Worlds know no model, job or file.

@@ -3,7 +3,7 @@ package world
 import (
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // Episode is the sequence of transitions from an environment's start to its end.

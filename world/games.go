@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/layout"
 	"tributary/measure"
 	"tributary/objective"

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/objective"
 	"tributary/objective/rl"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/layout"
 	"tributary/measure"
 	"tributary/objective"

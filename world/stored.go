@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/objective/rl"
 )
 

@@ -3,8 +3,8 @@ package world
 import (
 	"math"
 
-	"tributary/aggregate/solve"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/solve"
 	"tributary/optim"
 	"tributary/world/mdp"
 )

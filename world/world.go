@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"tributary/internal/mistake"
-	"tributary/internal/rng"
+	"tributary/internal/base/mistake"
+	"tributary/internal/base/rng"
 	"tributary/measure"
 	"tributary/objective"
 	_ "tributary/objective/rl" // registers the objectives of games

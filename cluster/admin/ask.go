@@ -9,8 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // Resume asks a job's coordinator to resume the job. from is a checkpoint's step or "start". If it is empty, the job

@@ -9,10 +9,10 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // A job gets backups, at submission or by an amendment, only if two servers have the memory.

@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"tributary/checkpoint"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 	"tributary/measure"
 )
 

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 
-	"tributary/cluster/internal/ctl"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/ctl"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // HasParts reports whether the servers together have all files of a job's checkpoint, which has the given number of

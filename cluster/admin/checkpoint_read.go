@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/internal/ctl"
-	"tributary/internal/pieces"
-	"tributary/internal/pieces/flow"
-	"tributary/snapshot"
-	"tributary/table"
+	"tributary/internal/base/pieces"
+	"tributary/internal/base/pieces/flow"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
+	"tributary/internal/server/ctl"
 )
 
 // Sections returns the sections with the given entries of file k. For those of a table, rows may select what it returns.

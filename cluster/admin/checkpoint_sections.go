@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"tributary/checkpoint"
-	"tributary/snapshot"
-	"tributary/table"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 )
 
 // SectionReader reads sections of a [Checkpoint] before they are needed, so that a distant server is not slower than a

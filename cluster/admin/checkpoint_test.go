@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/internal/ctl"
-	"tributary/internal/bubble"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/server/ctl"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 func TestCopyOverSlowLink(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
-	"tributary/ledger"
-	"tributary/watch"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 )
 
 // CountCopies fills in the number of checkpoint copies, and the servers that hold each shard's file, in the statuses of

@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"testing"
 
-	"tributary/cluster/node/metrics"
+	"tributary/internal/core/protocol"
+	"tributary/internal/server/metrics"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // A script that trusted such a status took a stopped job for a new one, and changed it without resuming it.

@@ -13,10 +13,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/store"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // mostDeleted is the maximum number of submission IDs that a tombstone lists.

@@ -3,10 +3,10 @@ package admin
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // Worker programs carry this, and no server.
 func TestDeps(t *testing.T) {
-	deptest.Without(t, "tributary/cluster", "tributary/cluster/node/coord", "tributary/shard")
+	deptest.Without(t, "tributary/internal/server/cluster", "tributary/internal/server/coord", "tributary/shard")
 }

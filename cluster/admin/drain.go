@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // drainPatience is how long [Drain] tolerates a problem that needs an operator before it fails.

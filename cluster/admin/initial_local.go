@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/internal/ctl"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/ctl"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // localBytes is the size of initial parameters from which a submitter tries to write them into the servers' folders.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

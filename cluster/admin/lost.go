@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
+	"tributary/internal/server/store"
 )
 
 // Lost returns the names of the jobs that wait to be restored.

@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
+	"tributary/internal/server/store"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
-	"tributary/protocol"
-	"tributary/round"
 )
 
 // A job whose decisions could outgrow a message is refused when it is submitted.

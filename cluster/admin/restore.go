@@ -10,11 +10,11 @@ import (
 	"slices"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
-	"tributary/cluster/restore"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/restore"
+	"tributary/internal/server/store"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // Restoration is the plan to restore one lost job from the servers' disks. Err is set if the job cannot be restored.

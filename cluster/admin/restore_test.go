@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cluster/restore"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/restore"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // orphanOf is a folder on a node of a job with one shard on ps-1.

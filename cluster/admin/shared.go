@@ -7,10 +7,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/ctl"
-	"tributary/cluster/internal/store"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/ctl"
+	"tributary/internal/server/store"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // Servers use these names too, so they are declared in packages that do not depend on package job.

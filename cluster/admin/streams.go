@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // streamsEvery is the time between two requests for the counters of a job's replication streams.

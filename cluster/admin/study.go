@@ -9,10 +9,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster/internal/ctl"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/ctl"
 	"tributary/job"
-	"tributary/round"
-	"tributary/watch"
 )
 
 // RemoveSite frees the number of a registered client, and waits until that is decided. With ban, the name cannot register

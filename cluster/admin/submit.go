@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/place"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/place"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // These errors concern the jobs in the store.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // failsFirstList is a store whose first listing fails.

@@ -8,10 +8,10 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/server/store"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/protocol"
 )
 
 // Tables that a server of 1 GB cannot hold are refused, at submission and in an amendment.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // A drain that fails warns of a rollback only if stopping the server would cause one.

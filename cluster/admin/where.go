@@ -10,8 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster/internal/ctl"
 	"tributary/comm"
+	"tributary/internal/server/ctl"
 	"tributary/job"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/nats-io/nats.go/micro"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/internal/ctl"
 	"tributary/comm/broker"
+	"tributary/internal/server/ctl"
 	"tributary/job"
 )
 

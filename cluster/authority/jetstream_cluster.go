@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/comm"
-	"tributary/internal/quota"
-	"tributary/internal/runstore"
+	"tributary/internal/base/quota"
+	"tributary/internal/base/runstore"
 )
 
 const (

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/authority/authoritytest"
 	"tributary/comm/broker"
-	"tributary/internal/ports"
-	"tributary/internal/runstore"
-	"tributary/internal/tier"
+	"tributary/internal/base/runstore"
+	"tributary/internal/test/authoritytest"
+	"tributary/internal/test/ports"
+	"tributary/internal/test/tier"
 )
 
 // trio is a cluster of three brokers, whose names are their indexes.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"tributary/internal/quota"
+	"tributary/internal/base/quota"
 )
 
 // createWithinLimits creates the stream, with a size only if the account demands one.

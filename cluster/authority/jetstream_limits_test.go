@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/cluster/authority"
-	"tributary/internal/quota/quotatest"
+	"tributary/internal/test/quotatest"
 )
 
 // limitedAccount connects to a new account with the given JetStream limits.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/internal/bubble"
-	"tributary/internal/quota"
+	"tributary/internal/base/quota"
+	"tributary/internal/test/bubble"
 )
 
 // Servers that start together in an account with max_streams: 1 are refused until the winner's stream appears.

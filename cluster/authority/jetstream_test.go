@@ -18,8 +18,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/authority/authoritytest"
 	"tributary/comm/broker"
+	"tributary/internal/test/authoritytest"
 )
 
 // patience is how long a test waits for what must come.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/cluster/authority"
-	"tributary/cluster/authority/authoritytest"
-	"tributary/internal/bubble"
+	"tributary/internal/test/authoritytest"
+	"tributary/internal/test/bubble"
 )
 
 // The bubble's clock is the real one to Memory, so keys expire by themselves.

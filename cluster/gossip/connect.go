@@ -11,9 +11,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
-	"tributary/comm/coding"
 	"tributary/comm/direct"
-	"tributary/internal/login"
+	"tributary/internal/core/coding"
+	"tributary/internal/core/login"
 )
 
 // ConnectOptions say where a cluster is, and how to enter it. The fields mean what the commands' flags of the same names

@@ -10,8 +10,8 @@ import (
 	"github.com/alecthomas/kong"
 
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/internal/pagetest"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/test/pagetest"
 )
 
 const referenceHead = "# Commands and flags\n\n" +

@@ -3,10 +3,10 @@ package main
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // The worker's program does not link the server.
 func TestDeps(t *testing.T) {
-	deptest.Without(t, "tributary/shard", "tributary/cluster", "tributary/cluster/node/coord")
+	deptest.Without(t, "tributary/shard", "tributary/internal/server/cluster", "tributary/internal/server/coord")
 }

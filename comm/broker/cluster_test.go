@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 // logLines is a log that a test waits for.

@@ -14,7 +14,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 func TestWebSocketNeedsTheToken(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 // OwnToken selects the token that a broker on loopback demands if it is given no credential. Clients of the same Unix

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
-	"tributary/internal/loopback"
-	"tributary/internal/ports"
+	"tributary/internal/base/loopback"
+	"tributary/internal/test/ports"
 )
 
 func dialError(t *testing.T, o comm.Options) error {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 func TestPeersCountByProgress(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 // ErrOtherKeys is wrapped by Start if the store was written with keys that the broker lacks. The store is not modified.

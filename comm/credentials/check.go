@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // WarnBefore is how long before a file expires processes start to warn.

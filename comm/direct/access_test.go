@@ -15,7 +15,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // served is an endpoint with one client, which is a pipe.

@@ -7,7 +7,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // requestCounter is a broker connection that counts the requests for addresses, and loses all messages.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"tributary/comm"
-	"tributary/comm/coding"
 	"tributary/comm/wire"
+	"tributary/internal/core/coding"
 )
 
 // This file carries the codes of package coding over a link. The lines are

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/comm/coding"
+	"tributary/internal/core/coding"
 )
 
 // A job's terms of coding come with its access tokens, and end with them. The endpoint tells a client that decodes:

@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"tributary/comm"
-	"tributary/comm/coding"
 	"tributary/comm/wire"
-	"tributary/internal/lossless"
+	"tributary/internal/base/lossless"
+	"tributary/internal/core/coding"
 )
 
 const codedValues = 100_000

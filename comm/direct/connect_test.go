@@ -13,7 +13,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 // routed is the router of worker w, and a server that has all shards of job j.

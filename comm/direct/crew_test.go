@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestFailedTransferEndsTheOthers(t *testing.T) {

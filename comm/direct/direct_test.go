@@ -15,9 +15,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
-	"tributary/comm/commtest"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/test/commtest"
 )
 
 // endpoint serves a broker until the test ends.

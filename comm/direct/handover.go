@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"tributary/comm"
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 )
 
 // handover is the shared memory transport of a connection within one host. A tensor in a [shm] file is not sent: the

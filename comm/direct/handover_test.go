@@ -8,7 +8,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 )
 
 // On one host a tensor in shared memory is not copied, in either direction, and its

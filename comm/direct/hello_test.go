@@ -8,7 +8,7 @@ import (
 
 	"tributary/comm"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // A busy server of many workers answers a handshake late, and after its first pings.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 )
 
 // A protocol line and the header after it may arrive in two reads. The second one overwrites the line in the reader's buffer.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // Probe checks over TCP that the endpoint with the address addr, a result of [Endpoint.Address], answers there with the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"tributary/comm"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // slowConn reads rate bytes per second of virtual time.

@@ -12,7 +12,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // After --renew, the new holder of a name asks for tokens. That must not keep the revoked holder connected.

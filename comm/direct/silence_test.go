@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/comm"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // A client that was cut off is not taken for a listener: what is for it must go

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/comm/coding"
+	"tributary/internal/core/coding"
 )
 
 // A write returns as soon as its bytes are in the system's buffer, and TCP's own estimates of the rate are fooled by

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/comm/coding"
-	"tributary/internal/bubble"
+	"tributary/internal/core/coding"
+	"tributary/internal/test/bubble"
 )
 
 // drained returns a meter for a socket that delivers a megabyte as the function says, after that has happened.

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/comm/broker"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 // The common log of several brokers names the account, so they would delete a stream that had only been moved.

@@ -29,7 +29,7 @@ import (
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
 	"tributary/comm/wire"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 const patience = time.Minute

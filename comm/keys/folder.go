@@ -21,7 +21,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/comm/credentials"
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 // MaxValid is the default and the longest validity of a file: ten years.

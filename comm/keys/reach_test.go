@@ -11,7 +11,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 // Of three brokers, one has no routes. A worker's file is enough to find that out, and to leave it.

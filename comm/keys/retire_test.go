@@ -8,7 +8,7 @@ import (
 
 	"tributary/comm/broker"
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 func TestRenewalKeepsTheLifetime(t *testing.T) {

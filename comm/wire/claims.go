@@ -3,7 +3,7 @@ package wire
 import (
 	"hash/crc32"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // Sum is the 64-bit checksum of a chunk's values: their CRC-32C in the upper half, and their CRC-32 in the lower half.

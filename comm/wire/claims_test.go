@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 func TestSumOf(t *testing.T) {

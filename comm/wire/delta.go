@@ -8,7 +8,7 @@ import (
 
 	"github.com/klauspost/compress/huff0"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // DeltaCodec encodes and applies lossless differences between two versions of a chunk in bfloat16. A delta is two streams

@@ -3,7 +3,7 @@ package wire
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // The format knows no transport, so that the pure state machines may use it.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/pagetest"
-	"tributary/role"
+	"tributary/internal/base/role"
+	"tributary/internal/test/pagetest"
 )
 
 const (

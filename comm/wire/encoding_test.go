@@ -10,8 +10,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"tributary/internal/rng"
-	"tributary/internal/seeded"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/seeded"
 )
 
 // whole are the encodings of whole chunks, and the error that each may make in a

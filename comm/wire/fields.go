@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 	"sync"
-	"tributary/role"
+	"tributary/internal/base/role"
 	"unicode/utf8"
 
 	"github.com/vmihailenco/msgpack/v5"

@@ -1,6 +1,6 @@
 package wire
 
-import "tributary/internal/vec"
+import "tributary/internal/base/vec"
 
 // float16s is the codec for [F16], IEEE 754 half precision. It keeps 11 significant bits for magnitudes from 6·10⁻⁵ to
 // 65504, and fewer below.

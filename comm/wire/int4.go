@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // int4s is the codec for [Int4], which is like [Int8] with 15 levels. Each block of 64 values has the scale max|x|/7,

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // int8s is the codec for [Int8]. Each block of 256 values has the scale s = max|x|/127, and x is sent as ⌊x/s + u⌋ with

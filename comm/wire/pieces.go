@@ -1,6 +1,6 @@
 package wire
 
-import "tributary/internal/pieces"
+import "tributary/internal/base/pieces"
 
 // The views in this file describe the transfer of a large value in pieces. They use the fields hi, d, at, n, pb, sq and
 // cr. The kind of the message and its other fields say which value is meant.

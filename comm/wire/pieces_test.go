@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"testing"
 
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 func TestPieceViews(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"tributary/internal/rng"
-	"tributary/internal/seeded"
+	"tributary/internal/base/rng"
+	"tributary/internal/base/seeded"
 )
 
 // seeds is the codec for [Seeds]. The values are a weighted sum of random vectors, and only the weights are sent; the

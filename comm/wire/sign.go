@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // signs is the codec for [Sign]. Each value in a block of 256 is sent as ± the block's mean magnitude (Zheng, Huang and

@@ -3,7 +3,7 @@ package wire
 import (
 	"encoding/binary"
 
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // StatePart selects one of the two parts of a rank's state, which are stored together and can be read separately.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // largest is the codec for [TopK]. Of a chunk's n values it sends the ⌈Keep·n⌉ of greatest magnitude exactly, breaking

@@ -13,7 +13,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/tape"
 	"tributary/world/mdp"
 )

@@ -10,7 +10,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/objective"
 )
 

@@ -10,7 +10,7 @@ import tributary
 CLIENTS = 8
 TRAIN = 1437  # The remaining images are the test set.
 
-table = np.loadtxt(pathlib.Path(__file__).parents[2] / "dataset/digits/digits.csv.gz", np.float32, delimiter=",")
+table = np.loadtxt(pathlib.Path(__file__).parents[1] / "data/digits.csv.gz", np.float32, delimiter=",")
 images = torch.from_numpy(table[:, :-1] / 16)
 labels = torch.from_numpy(table[:, -1]).long()
 pieces = labels[:TRAIN].argsort(stable=True).tensor_split(2 * CLIENTS)

@@ -12,7 +12,7 @@ import tributary
 
 CLIENTS, HOSTILE = 20, 4
 
-table = np.loadtxt(pathlib.Path(__file__).parents[2] / "dataset/digits/digits.csv.gz", np.float32, delimiter=",")
+table = np.loadtxt(pathlib.Path(__file__).parents[1] / "data/digits.csv.gz", np.float32, delimiter=",")
 images, labels = table[:, :-1] / 16, table[:, -1].astype(int)
 parts, test = np.array_split(np.arange(1437), CLIENTS), slice(1437, None)
 

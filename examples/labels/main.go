@@ -15,7 +15,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/internal/golden"
+	"tributary/internal/test/golden"
 )
 
 func TestGolden(t *testing.T) {

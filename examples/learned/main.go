@@ -16,10 +16,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/train"
 )
 
 const (

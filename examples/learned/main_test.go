@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // A few generations already find better weights than those that they begin with. Without

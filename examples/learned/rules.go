@@ -3,7 +3,7 @@ package main
 import (
 	"math/rand/v2"
 
-	"tributary/train"
+	"tributary/internal/builtin/train"
 )
 
 // rule is a learned update rule, and the model that it learns on.

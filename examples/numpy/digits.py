@@ -12,7 +12,7 @@ import numpy as np
 
 import tributary
 
-table = np.loadtxt(pathlib.Path(__file__).parents[2] / "dataset/digits/digits.csv.gz", np.float32, delimiter=",")
+table = np.loadtxt(pathlib.Path(__file__).parents[1] / "data/digits.csv.gz", np.float32, delimiter=",")
 x, y = table[:, :-1] / 16, table[:, -1].astype(int)
 train, test, batch = slice(0, 1437), slice(1437, None), 64
 

@@ -23,11 +23,11 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"tributary/checkpoint"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job/jobfile"
 	"tributary/layout"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -6,10 +6,10 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/curves"
-	"tributary/dataset"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/train"
 	"tributary/objective"
-	"tributary/train"
 	"tributary/worker"
 )
 

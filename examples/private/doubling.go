@@ -7,7 +7,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // doubling runs experts without knowing the best expert's loss. It guesses 1, and starts again with twice the guess

@@ -6,7 +6,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // experts follows one expert until its noisy loss passes a noisy threshold (the sparse vector

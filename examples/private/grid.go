@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // cover returns a grid on the unit disc. Points just outside move onto the rim, so that every point of the disc is

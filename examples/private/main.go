@@ -14,7 +14,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // truth are the weights that the regressions look for.

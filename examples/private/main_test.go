@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"tributary/internal/golden"
+	"tributary/internal/test/golden"
 )
 
 func TestGolden(t *testing.T) {

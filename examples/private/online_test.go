@@ -7,8 +7,8 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/dataset"
-	"tributary/internal/tier"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/test/tier"
 )
 
 func TestDoublingWithoutNoise(t *testing.T) {

@@ -14,7 +14,7 @@ torch.set_num_threads(1)
 
 def digits() -> tuple[torch.Tensor, torch.Tensor]:
     """Returns the 1,797 handwritten digits, as rows of 64 pixels from 0 to 1, and their labels."""
-    table = torch.from_numpy(np.loadtxt(pathlib.Path(__file__).parents[2] / "dataset/digits/digits.csv.gz", np.float32, delimiter=","))
+    table = torch.from_numpy(np.loadtxt(pathlib.Path(__file__).parents[1] / "data/digits.csv.gz", np.float32, delimiter=","))
     return table[:, :-1] / 16, table[:, -1].long()
 
 

@@ -17,7 +17,7 @@ import tributary
 torch.set_num_threads(1)  # sums in another order have other last digits
 torch.manual_seed(1)
 
-table = torch.from_numpy(np.loadtxt(pathlib.Path(__file__).parents[2] / "dataset/digits/digits.csv.gz", np.float32, delimiter=","))
+table = torch.from_numpy(np.loadtxt(pathlib.Path(__file__).parents[1] / "data/digits.csv.gz", np.float32, delimiter=","))
 images, labels = table[:, :-1].reshape(-1, 1, 8, 8) / 16, table[:, -1].long()
 train = torch.utils.data.TensorDataset(images[:1437], labels[:1437])
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
 	"tributary/world/mdp"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"tributary/aggregate/solve"
-	"tributary/search/decide"
+	"tributary/internal/base/solve"
+	"tributary/internal/research/decide"
 	"tributary/world/mdp"
 )
 

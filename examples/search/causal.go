@@ -3,7 +3,7 @@ package main
 import (
 	"math"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
 )
 
 // causal chooses how much to produce while an adversary chooses the demand. Only the graph is known:

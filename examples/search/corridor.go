@@ -3,7 +3,7 @@ package main
 import (
 	"math/rand/v2"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
 	"tributary/tape"
 )
 

@@ -4,9 +4,9 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"tributary/internal/research/net"
 	"tributary/objective/rl"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // discovery evolves objectives for reinforcement learning, with and without knowledge of the agent's age and lifetime.

@@ -5,9 +5,9 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
+	"tributary/internal/research/net"
 	"tributary/objective"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // lpg is the learned policy gradient, the objective ta_lpg. Its agents have a policy and a vector y for each cell.

@@ -5,8 +5,8 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
+	"tributary/internal/research/net"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // lpo is learned policy optimisation, in which a network's penalty replaces the clip of PPO. Its formula is recalled.

@@ -8,9 +8,9 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/internal/tier"
+	"tributary/internal/research/net"
+	"tributary/internal/test/tier"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 func learnedObjectives(t *testing.T) []learnedObjective {

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
 )
 
 // Each sequence offers 512 items of equal weight, of which 64 fit.

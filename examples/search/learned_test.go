@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/tape/net"
+	"tributary/internal/research/net"
 )
 
 func TestPriorLearnsRoutes(t *testing.T) {

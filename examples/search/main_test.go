@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 func TestExamples(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/mat"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
 )
 
 // margins learns the costs of three suppliers from nothing but which one was chosen.

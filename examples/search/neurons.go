@@ -3,9 +3,9 @@ package main
 import (
 	"math"
 
-	"tributary/search"
+	"tributary/internal/builtin/search"
+	"tributary/internal/research/net"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // neurons trains a network 2-8-2 on two moons with a swarm for each neuron.

@@ -3,8 +3,8 @@ package main
 import (
 	"gonum.org/v1/gonum/mat"
 
-	"tributary/dataset"
-	"tributary/search/graph"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/research/graph"
 )
 
 // orders finds the graph of the data set causes by exchanges in the order of its columns, and by CoLiDE.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/curves"
-	"tributary/sim/trial"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/sim/trial"
 )
 
 // The custom game and search method work, and the pages show them as they are.

@@ -1,6 +1,6 @@
 package main
 
-import "tributary/search"
+import "tributary/internal/builtin/search"
 
 func init() {
 	search.Register(search.Method{Name: "climb", Doc: "tries a point near the best one so far.",

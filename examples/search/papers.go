@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/sim/trial"
 	"tributary/measure"
-	"tributary/sim/trial"
 )
 
 // experiment compares variants of a job over 5 seeds. Assignments have "; " between them.

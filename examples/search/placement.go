@@ -7,10 +7,10 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/cluster/place"
+	"tributary/internal/research/decide"
+	"tributary/internal/server/place"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/search/decide"
 )
 
 // placement times the updates of unlike shards on this machine, and places them by SurCo and as a

@@ -5,11 +5,11 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"tributary/internal/research/decide"
+	"tributary/internal/research/net"
+	"tributary/internal/research/propose"
 	"tributary/objective/rl"
-	"tributary/search/decide"
-	"tributary/search/propose"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // proposers trains three networks, each by a job, and asks them about new tasks.

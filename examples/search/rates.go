@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/search/decide"
-	"tributary/sim/trial"
+	"tributary/internal/research/decide"
+	"tributary/internal/sim/trial"
 )
 
 const stages, stageSteps = 4, 15

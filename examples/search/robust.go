@@ -8,9 +8,9 @@ import (
 	"gonum.org/v1/gonum/diff/fd"
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
+	"tributary/internal/research/net"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 const items, ascentSteps = 4, 12

@@ -6,8 +6,8 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/internal/tier"
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
+	"tributary/internal/test/tier"
 )
 
 // reluNetwork draws a network with one hidden layer whose kinks cross the budget set. Most of its output weights are

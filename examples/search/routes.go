@@ -7,9 +7,9 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat/distuv"
 
-	"tributary/search/decide"
+	"tributary/internal/research/decide"
+	"tributary/internal/research/net"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // surco has the authors' settings for routes.

@@ -4,10 +4,10 @@ import (
 	"math"
 	"math/rand/v2"
 
+	"tributary/internal/research/net"
+	"tributary/internal/research/propose"
 	"tributary/objective/rl"
-	"tributary/search/propose"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // A run of Symbol has 4 stages, and each applies its own rule 5 times. The authors' runs have 100 stages.

@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/client"
+	"tributary/internal/research/net"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/sim/local"
 	"tributary/tape"
-	"tributary/tape/net"
 )
 
 // formula is the loss of a network on tasks that it draws.

@@ -3,7 +3,7 @@ package jobfile
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // A job file is read without a disk.

@@ -6,8 +6,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"tributary/internal/core/round"
 	"tributary/job"
-	"tributary/round"
 )
 
 var (

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/table"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/table"
 )
 
 const tablesJob = `

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"tributary/internal/builtin/search"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/search"
 )
 
 // Field documents one field of a job file, for `tributary fields` and docs/reference/job-fields.md.

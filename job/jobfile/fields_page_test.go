@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/pagetest"
+	"tributary/internal/test/pagetest"
 )
 
 // docs/reference/job-fields.md is the output of `tributary fields` as a page.

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 	"tributary/job"
 	"tributary/optim"
 )

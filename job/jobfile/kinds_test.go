@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
 	"tributary/job"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 	"tributary/optim"
 )

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/internal/reading"
+	"tributary/internal/base/reading"
 	"tributary/job"
 )
 

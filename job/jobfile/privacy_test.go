@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/privacy"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/privacy"
 )
 
 const privateJob = `

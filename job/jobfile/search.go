@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/mistake"
+	"tributary/internal/base/mistake"
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 )
 
 // first returns the sort key that makes fields that choose a rule or a kind (0) apply before other fields (1).

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 )
 
 // Trial returns the job of one trial of the search s. settings has a value for each field of search.over. The error

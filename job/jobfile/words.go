@@ -6,12 +6,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/aggregate"
-	"tributary/estimate"
 	"tributary/fedopt"
+	"tributary/internal/builtin/search"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/research/estimate"
 	"tributary/job"
 	"tributary/optim"
-	"tributary/search"
 )
 
 // expand sets the defaults that choices in a job file or assignment, such as strategy, federated or world, imply for

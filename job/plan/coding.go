@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
-	"tributary/protocol"
-	"tributary/round"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 )
 
 // senderCopies is the memory for a version that a sender keeps, in multiples of its size: the values, and their codes.

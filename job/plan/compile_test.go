@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/round"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/round"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")

@@ -3,7 +3,7 @@ package plan
 import (
 	"testing"
 
-	"tributary/internal/deptest"
+	"tributary/internal/test/deptest"
 )
 
 // Workers carry the plan: no YAML, no coordinator.

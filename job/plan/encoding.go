@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // encoding returns the wire encoding for a name from a validated job file. For native, that is the encoding of the

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 // What a shard admits on its way has room for all that the ranks' windows may hold: the

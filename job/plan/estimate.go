@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/estimate"
+	"tributary/internal/research/estimate"
 	"tributary/job"
 )
 

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/round"
 )
 
 // Explain returns a description of how the job runs: its pipeline, how a step commits, the passes of its rule, its

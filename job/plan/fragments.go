@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/job"
-	"tributary/protocol"
-	"tributary/round"
 )
 
 // divide configures a DiLoCo job, whose model is synchronized in fragments. The rounds of one pass over all fragments

@@ -1,10 +1,10 @@
 package plan
 
 import (
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/core/protocol"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
 )
 
 // listBytes returns an upper bound on the bytes that any one shard needs for the partial sums and totals of the job's

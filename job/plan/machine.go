@@ -3,7 +3,7 @@ package plan
 import (
 	"fmt"
 
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // bytesBesideServer estimates what one worker adds to the memory of a machine that also has a server of the job. The

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/protocol"
-	"tributary/round"
 )
 
 const (

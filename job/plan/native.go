@@ -3,8 +3,8 @@ package plan
 import (
 	"fmt"
 
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 const bytesBF16 = 2

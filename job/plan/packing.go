@@ -3,7 +3,7 @@ package plan
 import (
 	"slices"
 
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/optim"
 )
 

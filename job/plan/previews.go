@@ -3,8 +3,8 @@ package plan
 import (
 	"fmt"
 
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // planPreviews gives a job that clips the norm of its gradient previews, or records why it has none.

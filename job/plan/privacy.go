@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/privacy"
+	"tributary/internal/core/privacy"
 )
 
 // explainPrivacy returns the rows that describe a private job's budget and mechanism, and its warnings. It returns ""

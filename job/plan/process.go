@@ -4,10 +4,10 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/round"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/round"
 )
 
 const sharedPage = 64 << 10 // chunks that are not whole pages are copied, see package shm

@@ -3,8 +3,8 @@ package plan
 import (
 	"cmp"
 
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // registration returns the settings by which the coordinator samples the job's registered clients, or zero if the job

@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"tributary/comm/wire"
-	"tributary/internal/mask"
+	"tributary/internal/core/mask"
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // secureSum returns the settings of the job's secure sum, or nil if it has none.

@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 // States within [protocol.MaxStateBytes] always fit, and count against memory_budget only for federated clients and

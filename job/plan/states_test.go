@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
 	"tributary/job"
-	"tributary/protocol"
 )
 
 const (

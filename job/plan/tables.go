@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"tributary/comm/wire"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/table"
 	"tributary/job"
-	"tributary/protocol"
-	"tributary/table"
 )
 
 // rowLimit divides what the job leaves of its memory budget among the pushes of rows that a server may hold.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
-	"tributary/internal/packed"
-	"tributary/protocol"
+	"tributary/internal/base/packed"
+	"tributary/internal/core/protocol"
 )
 
 // workerBytes estimates the peak of the live data in one worker whose vectors have the format f. That includes the

@@ -3,7 +3,7 @@ package rl
 import (
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"

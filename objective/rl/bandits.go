@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // This file has the bandit algorithms of Xu and Klabjan, "Pareto Regret Analyses in Multi-objective Multi-armed Bandit",

@@ -3,7 +3,7 @@ package rl
 import (
 	"math"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/objective"
 	"tributary/tape"
 )

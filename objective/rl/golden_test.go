@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/aggregate/solve"
-	"tributary/internal/golden"
+	"tributary/internal/base/solve"
+	"tributary/internal/test/golden"
 	"tributary/objective"
 	"tributary/tape"
 )

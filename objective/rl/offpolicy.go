@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/objective"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 // SharpeAtK rates off-policy estimates of policies' values by the k policies that they rank highest. It returns the

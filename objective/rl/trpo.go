@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 	"tributary/objective"
 	"tributary/optim"
 )

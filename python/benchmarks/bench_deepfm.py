@@ -16,7 +16,7 @@ import torch
 import torch.nn.functional as F
 
 import tributary
-from tributary.batches import Batches
+from tributary._loop.batches import Batches
 
 EXAMPLE = runpy.run_path(str(pathlib.Path(__file__).parents[2] / "examples" / "pytorch" / "deepfm.py"))
 DIM, TABLE_LR, DENSE_LR = EXAMPLE["DIM"], EXAMPLE["TABLE_LR"], EXAMPLE["DENSE_LR"]

@@ -1,4 +1,4 @@
-"""The rows that figures.py measures, in their order. The tables of docs/benchmarks_test.go read them by name."""
+"""The rows that figures.py measures, in their order. The tables of internal/test/manual/benchmarks_test.go read them by name."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ import numpy as np
 import tributary
 from cluster import HANG_SECONDS, Cluster
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[2] / "testdata/sites-0.8.0.zip"
+ARCHIVE = pathlib.Path(__file__).resolve().parents[2] / "internal/test/testdata/sites-0.8.0.zip"
 NAMES = ["north", "south"]
 
 

@@ -11,7 +11,7 @@ import numpy as np
 
 import tributary
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[2] / "testdata/study-0.7.0.zip"
+ARCHIVE = pathlib.Path(__file__).resolve().parents[2] / "internal/test/testdata/study-0.7.0.zip"
 
 
 class Client:

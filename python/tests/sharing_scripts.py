@@ -83,7 +83,7 @@ def overlap():
 
 def closure():
     """SAM has two phases, and every process reads the optimizer's state in one step."""
-    from tributary.torch import Optimizer
+    from tributary._optimizers.optimizer import Optimizer
 
     model, data = model_and_data()
     opt = Optimizer(model, job="sharing_scripts", rule="sam", lr=0.01, steps=STEPS, settings=SETTINGS)

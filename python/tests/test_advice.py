@@ -1,4 +1,4 @@
-"""Follows the advice in the package's messages, and checks that it helps. e2e/advice/testdata/listed.txt says which test has which."""
+"""Follows the advice in the package's messages, and checks that it helps. internal/test/e2e/advice/testdata/listed.txt says which test has which."""
 
 import os
 import pathlib
@@ -117,7 +117,7 @@ class Jobs(Case):
 
     def test_federated_jobs(self):
         fields = {"federated": {"clients": 1, "min_available_nodes": 1, "rounds": 2}, "checkpoint": {"every": 1}}
-        table, schema = test_embeddings.ROOT / "e2e/advice/testdata/files/t.csv", test_embeddings.cluster.path("schema.json")
+        table, schema = test_embeddings.ROOT / "internal/test/e2e/advice/testdata/files/t.csv", test_embeddings.cluster.path("schema.json")
         subprocess.run([PS, "data", table, "-o", schema], check=True, capture_output=True)
         self.assertIn("submitted", ps("submit", str(table.with_name("local.yaml")), "--set", "name=built-in", "--set", f"data.schema={schema}"))
         with self.refused("do not run their own code: .* create a job with tributary.submit", tributary.TributaryError):
@@ -196,7 +196,7 @@ class Models(Case):
         self.assertEqual(self.train(descend, model, job="shaped")[1].version, 4)
 
     def test_long_schedule(self):
-        with mock.patch("tributary.schedule.MOST", 5), self.refused("5 are the most: use a schedule of the job", ValueError):
+        with mock.patch("tributary._core.schedule.MOST", 5), self.refused("5 are the most: use a schedule of the job", ValueError):
             self.join(network(), steps=9, schedule=lambda o: torch.optim.lr_scheduler.CosineAnnealingLR(o, 9))
         rates = []
         self.train(lambda model, opt, *_: (rates.append(opt.param_groups[0]["lr"]), descend(model, opt)), network(), steps=9,

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 
 import tributary
-import tributary.worker
+import tributary._worker
 from cluster import Cluster, until
 from sites import Regression, batch_norm_client, nudge
 from test_creds import SecureCluster
@@ -230,7 +230,7 @@ class Clients(ClusterCase):
 
     def test_ctrl_c_ends_a_waiting_client(self):
         tributary.submit("waiting", Regression(0), federated=federated(2, 2))
-        closed, close = [], tributary.worker.Worker.close
+        closed, close = [], tributary._worker.Worker.close
 
         def interrupt():
             until(lambda: "alone" in str(self.cluster.decisions("waiting")))
@@ -238,7 +238,7 @@ class Clients(ClusterCase):
 
         self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
         in_thread(interrupt)
-        with mock.patch.object(tributary.worker.Worker, "close", lambda w: (close(w), closed.append(w.process.returncode))):
+        with mock.patch.object(tributary._worker.Worker, "close", lambda w: (close(w), closed.append(w.process.returncode))):
             with self.assertRaises(KeyboardInterrupt):
                 tributary.run_client("waiting", Regression(0), name="alone")
         self.assertEqual(closed, [0])  # The Go worker left the job, and was not killed.

@@ -11,7 +11,7 @@ import unittest
 
 from cluster import PYTHONPATH, long
 from test_arguments import WithCluster
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
 REPORT = """

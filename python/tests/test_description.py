@@ -8,7 +8,7 @@ import torch
 from tributary._loop.description import TensorRoles, describe_job
 from tributary._loop.due import Assignment, Due
 from tributary._wrap.schedulers import SchedulerReplay
-from tributary.model import tensors_of
+from tributary._core.model import tensors_of
 
 
 def halving(optimizer):

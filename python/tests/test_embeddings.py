@@ -25,7 +25,7 @@ from cluster import PS, PYTHONPATH, Cluster, long, until
 from test_kills import Script
 from test_models import Scaler
 from tributary._tables.exported import map_tensors
-from tributary.worker import program
+from tributary._worker import program
 
 torch.set_num_threads(1)
 ROOT = pathlib.Path(__file__).resolve().parents[2]

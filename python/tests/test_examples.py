@@ -79,7 +79,7 @@ RUNS = {
     "slow": Run("--pause 0", shortened=True),
     "train": Run(),
     "trainer": Run(),
-    "voice_moe": Run(f"{SHORT} --data {shlex.quote(str(EXAMPLES.parents[1]))}/dataset/digits/digits.csv.gz", processes=1),
+    "voice_moe": Run(f"{SHORT} --data {shlex.quote(str(EXAMPLES.parents[1]))}/examples/data/digits.csv.gz", processes=1),
 }
 FILES = {path.stem: path for folder in (EXAMPLES, EXAMPLES.parent / "tutorial") for path in folder.glob("*.py")}
 

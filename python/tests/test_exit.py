@@ -12,7 +12,7 @@ ROOT = pathlib.Path(__file__).parents[2]
 # Gloo's threads get the processor only while the main thread sleeps, so they drop a collective's tensors late.
 SCRIPT = """
 import os, pathlib, sys, torch
-from tributary.site import Site
+from tributary._core.site import Site
 
 for i, last in enumerate([lambda: site.any(True), lambda: site.all(1), lambda: site.first(int)]):
     if os.fork() == 0:

@@ -12,7 +12,7 @@ from own_optimizers import LARS, Layers, Rounding, all_five, set_rates, train, t
 from test_external import STEPS, Killed, WithFaults, expected, nothing
 from tributary._wrap.two_phases import TwoPhases
 from tributary._wrap.updates import Updates
-from tributary.worker import Worker
+from tributary._worker import Worker
 
 REMOTE = ("--direct", "off")  # A server without a direct connection counts as one on another machine.
 BUILT = threading.Lock()  # A model draws its first values from the global generator.

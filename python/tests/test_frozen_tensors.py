@@ -11,7 +11,7 @@ import tributary
 from cluster import Cluster
 from tensor_kinds import DENSE, KINDS, Adapted, Flattened, codes
 from tributary._checks.checksums import checksum_of_whole
-from tributary.model import digest, tensors_of
+from tributary._core.model import digest, tensors_of
 
 JOBS = (f"frozen-{i}" for i in itertools.count())
 X = torch.randn(8, 8, generator=torch.Generator().manual_seed(0))

@@ -11,7 +11,7 @@ import torch.nn.functional as F
 import tributary
 from cluster import Cluster
 from test_torch import flat, problem
-from tributary.schedule import points
+from tributary._core.schedule import points
 
 torch.set_num_threads(1)
 

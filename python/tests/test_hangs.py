@@ -14,7 +14,7 @@ import numpy as np
 import listed
 import test_run
 import tributary
-import tributary.worker
+import tributary._worker
 from cluster import Cluster, long, until
 from proxy import Proxy
 
@@ -271,7 +271,7 @@ class OnACluster(Case):
     def test_a_suspended_machine_does_not_count(self):
         self.python("""
             def at(step):
-                both = " ".join(f"{w.process.pid} {w.pid}" for w in tributary.worker._live)
+                both = " ".join(f"{w.process.pid} {w.pid}" for w in tributary._worker._live)
                 step == 30 and os.system(f"kill -STOP {both}; sleep 6; kill -CONT {both}; sleep 0.2")
             train(at)
         """, code=0)

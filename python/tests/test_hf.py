@@ -22,8 +22,8 @@ from cluster import PS, PYTHONPATH, Cluster
 from own_optimizers import Averaged, GlobalScale
 from test_leading import other_process
 from tributary._launch.leading import claim_folder
-from tributary.batches import Batches
-from tributary.worker import program
+from tributary._loop.batches import Batches
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 HAS_TRAINER = all(importlib.util.find_spec(m) for m in ("transformers", "accelerate"))

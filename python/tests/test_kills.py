@@ -21,7 +21,7 @@ from test_torch import flat
 
 torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds, which every forked script would repeat
-DIGITS = pathlib.Path(__file__).parents[2] / "dataset" / "digits" / "digits.csv.gz"
+DIGITS = pathlib.Path(__file__).parents[2] / "examples" / "data" / "digits.csv.gz"
 
 
 def digits():

@@ -46,9 +46,9 @@ class LastLeader(test_run.Launch):
     def test_the_first_process_leads_first(self):
         self.script("""
             from unittest import mock
-            import tributary.session
+            import tributary._core.session
             with mock.patch("os.getpid", lambda: 9 - ME):  # Processes start in any order.
-                name = tributary.session._name()
+                name = tributary._core.session._name()
             s = tributary.join("fit", {"w": np.ones(8)}, rule="sgd", lr=0.1, steps=1, worker=name)
             for rank in s.pull().ranks:
                 print("rank", rank)

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 import tributary
-import tributary.worker
+import tributary._worker
 from cluster import Cluster, until
 from tributary._base import launchers
 from tributary._launch.experiments import describe_script
@@ -204,7 +204,7 @@ class Jobs(unittest.TestCase):
     @contextlib.contextmanager
     def signal_in_request(self, when, handler):
         """Raises SIGUSR1 once, while a request waits for its answer and when() holds."""
-        read = tributary.worker.Worker._line
+        read = tributary._worker.Worker._line
         sent = []
 
         def line(worker):
@@ -214,7 +214,7 @@ class Jobs(unittest.TestCase):
             return read(worker)
 
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: handler()))
-        with mock.patch.object(tributary.worker.Worker, "_line", line):
+        with mock.patch.object(tributary._worker.Worker, "_line", line):
             yield
 
     def test_a_handler_takes_no_answer(self):

@@ -19,7 +19,7 @@ import plain_diloco as plain
 import tributary
 from cluster import LONG, Cluster, long, until
 from proxy import Proxy
-from tributary.batches import Batches
+from tributary._loop.batches import Batches
 
 torch.set_num_threads(1)
 PROCESSES = multiprocessing.get_context("forkserver")
@@ -60,7 +60,7 @@ def learn(job: str, seconds: float, dies: Optional[str] = None, width: int = 12,
         together.wait(180)
 
     def recorded_by() -> int:
-        file = tributary.saved.read(options["save"], sync._tensors, inner) if dies else None
+        file = tributary._diloco.saved.read(options["save"], sync._tensors, inner) if dies else None
         return json.loads(file.state)["state"]["recorded_by"] if file else 0
 
     read, parent = sync._parts.read, recorded_by()
@@ -75,7 +75,7 @@ def learn(job: str, seconds: float, dies: Optional[str] = None, width: int = 12,
         at("commit" if changed else "upload")
 
     sync._parts.read = exchanged
-    tributary.learner.SAVE_EVERY = 0.2
+    tributary._diloco.learner.SAVE_EVERY = 0.2
     for x, y in sync.loader(DATA, global_batch=BATCH, seed=0):
         time.sleep(seconds)
         at("step")

@@ -21,7 +21,7 @@ from cluster import long
 from test_losses import supported
 
 ROOT = pathlib.Path(__file__).parents[2]
-PACKAGES = ["./objective", "./objective/rl", "./prefer", "./search/graph", "./search/decide"]
+PACKAGES = ["./objective", "./objective/rl", "./internal/research/prefer", "./internal/research/graph", "./internal/research/decide"]
 # cloning and sft have no golden file. Those of t_ppo and vc_ppo hold only advantages, those of colide a whole solver, and those of ROAD other networks.
 WITHOUT_CALLS = {"cloning", "colide", "road", "road_features", "sft", "t_ppo", "vc_ppo"}
 # Some files have batches with one class, or with groups of one, which have no gradient and which Python refuses.

@@ -13,8 +13,8 @@ import tributary
 from cluster import Cluster
 from device_cases import draws_of_closures
 from gpus import GPUs
-from tributary.memory import READ_ONLY
-from tributary.worker import Regions
+from tributary._core.memory import READ_ONLY
+from tributary._worker import Regions
 
 DATA = torch.randn(64, 4, generator=torch.Generator().manual_seed(0))
 JOBS = (f"job-{i}" for i in itertools.count())

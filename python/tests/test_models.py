@@ -15,7 +15,7 @@ import torch.nn.functional as F
 import tributary
 from cluster import PS, Cluster, long
 from test_torch import flat, problem
-from tributary.batches import Batches
+from tributary._loop.batches import Batches
 
 torch.set_num_threads(1)
 

@@ -14,7 +14,7 @@ import tributary
 from cluster import Cluster
 from test_native import loss_of, network, train
 from tributary._base.deferred import Deferred
-from tributary.worker import _anonymous
+from tributary._worker import _anonymous
 from unpacked import unpacked
 
 NAMES = (f"packing-{i}" for i in itertools.count())
@@ -121,7 +121,7 @@ class StartAndEnd(WithCluster):
         for dtype in torch.bfloat16, torch.float32:
             job, model, loaded = next(NAMES), network(dtype), network(dtype)
             self.optimizer(model, job).close()
-            with mock.patch("tributary.model.first_value", self.fail):
+            with mock.patch("tributary._core.model.first_value", self.fail):
                 opt = self.optimizer(model, job)
             train(model, opt)
             self.assertEqual(sorted(opt.session._worker.regions.all), [1, 2, 3, 4])  # two versions and two gradients

@@ -15,7 +15,7 @@ import torch
 import tributary
 from cluster import PYTHONPATH, Cluster, long
 from test_torch import problem
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
 HAS_TRAINER = all(importlib.util.find_spec(m) for m in ("transformers", "accelerate"))

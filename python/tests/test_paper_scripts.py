@@ -116,7 +116,7 @@ class Scripts(unittest.TestCase):
 
     def test_mixture_learns_by_both_methods(self):
         for method in voice_moe.METHODS:
-            arguments = ["--data", str(EXAMPLES.parent / "dataset/digits/digits.csv.gz"), "--method", method, "--steps", "15", "--lr", "1e-3"]
+            arguments = ["--data", str(EXAMPLES.parent / "examples/data/digits.csv.gz"), "--method", method, "--steps", "15", "--lr", "1e-3"]
             self.assertGreater(voice_moe.train(voice_moe.parse(arguments))["ROC-AUC"], 0.65, method)
 
     def test_second_run_reads_the_finished_jobs(self):

@@ -18,7 +18,7 @@ import tributary
 from cluster import PS, Cluster, long
 from test_closures import DATA, flat, network
 from test_losses import example
-from tributary.worker import program
+from tributary._worker import program
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs" / "research" / "papers.md"
 LOSSES = ("loss", "preferences", "reinforcement learning")

@@ -19,7 +19,7 @@ import numpy as np
 
 import tributary
 from tributary._federated import progress
-from tributary.worker import program
+from tributary._worker import program
 
 
 class Client:

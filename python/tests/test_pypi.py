@@ -13,7 +13,7 @@ import tempfile
 import unittest
 
 from cluster import long
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
@@ -57,7 +57,7 @@ class PyPI(unittest.TestCase):
         for name in "examples", "dataset":
             (self.dir / name).symlink_to(ROOT / name)
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
-        subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir / "dist", system], check=True)
+        subprocess.run([sys.executable, ROOT / "python" / "tools" / "wheel.py", program(), self.dir / "dist", system], check=True)
         subprocess.run([sys.executable, "-m", "venv", self.dir / "env"], check=True)
 
     def shell(self, commands):

@@ -15,7 +15,7 @@ import tributary
 from cluster import Cluster, long
 from groups import TOKENS, Groups, adamw, in_group, llama, shard, train
 from tributary._loop import description
-from tributary.session import Session
+from tributary._core.session import Session
 from unpacked import unpacked
 
 try:

@@ -3,12 +3,13 @@
 import unittest
 from unittest import mock
 
-import reference
+from tools import reference
 
 
 class Reference(unittest.TestCase):
     def test_page_is_current(self):
-        self.assertEqual(reference.PAGE.read_text(encoding="utf-8"), reference.page(), "run python3 python/reference.py, and look at what changed")
+        self.assertEqual(reference.PAGE.read_text(encoding="utf-8"), reference.page(),
+                         "run PYTHONPATH=python python3 python/tools/reference.py, and look at what changed")
 
     def test_private_arguments_are_hidden(self):
         self.assertNotRegex(reference.page(), r"(\(|, )\**_\w+[=,)]")

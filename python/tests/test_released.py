@@ -13,7 +13,7 @@ from cluster import LONG, long
 from listed import Machines
 from test_run import Launch
 
-RELEASED = pathlib.Path(__file__).resolve().parents[2] / "testdata/released"
+RELEASED = pathlib.Path(__file__).resolve().parents[2] / "internal/test/testdata/released"
 LATEST = "e56e7229.tar.gz"
 KEY_LIFETIME = 3650 * 24 * 3600  # seconds
 

@@ -18,7 +18,7 @@ import numpy as np
 
 import tributary
 from cluster import PS, PYTHONPATH, until
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
 PROGRAMS = {"TRIBUTARY_PS": os.path.abspath(PS), "TRIBUTARY_WORKER": os.path.abspath(program())}

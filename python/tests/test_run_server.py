@@ -20,7 +20,7 @@ from cluster import HANG_SECONDS, PS, PYTHONPATH, Cluster, long, until
 from sites import Regression
 from tributary._base import plain_values
 from tributary._federated import attachments, lanes
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
 NAMES = ["north", "south"]

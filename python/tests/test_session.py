@@ -13,7 +13,7 @@ from unittest import mock
 import numpy as np
 
 import tributary
-import tributary.worker
+import tributary._worker
 from cluster import PS, Cluster, until
 
 
@@ -198,10 +198,10 @@ time.sleep(600)
             with stderr:
                 stderr.read()
             time.sleep(0.2)  # A busy machine delays the thread like this.
-            tributary.worker.log.warning("the last warning")
+            tributary._worker.log.warning("the last warning")
 
-        with mock.patch("tributary.worker._listen", late), self.assertLogs("tributary", "WARNING"):
-            tributary.worker.Worker().close()
+        with mock.patch("tributary._worker._listen", late), self.assertLogs("tributary", "WARNING"):
+            tributary._worker.Worker().close()
 
     def test_worker_dies(self):
         s = self.join("dies", {"w": np.zeros(2)}, rule="sgd", lr=0.1, steps=5)

@@ -17,9 +17,9 @@ from cluster import PYTHONPATH, long
 from groups import TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_of, shard, train, vector
 from test_ddp import ROOT
 from test_epochs import warnings
-from tributary.model import digest
+from tributary._core.model import digest
 from tributary._loop.sharded import site_of
-from tributary.worker import program
+from tributary._worker import program
 
 
 def mesh_of(*shape):

@@ -159,7 +159,7 @@ class Learners(Groups):
         def saves_and_resumes():
             own, second = pathlib.Path(f"{path}.{dist.get_rank()}-of-2"), f"{path}.1-of-2"
             model, inner, sync = join()
-            with mock.patch("tributary.learner.SAVE_EVERY", 1e9 * dist.get_rank()):  # only the first process finds that it is time
+            with mock.patch("tributary._diloco.learner.SAVE_EVERY", 1e9 * dist.get_rank()):  # only the first process finds that it is time
                 self.steps(model, inner, sync, 1)
                 early = own.read_bytes()
                 with mock.patch("os.fsync", side_effect=OSError("disk full") if dist.get_rank() else None), self.assertLogs("tributary") as logs:

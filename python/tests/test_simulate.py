@@ -18,7 +18,7 @@ import torch
 import tributary
 from cluster import PS
 from sites import Regression, batch_norm_client, nudge
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PS = os.path.abspath(PS)

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 
 import tributary
-import tributary.worker
+import tributary._worker
 from cluster import Cluster, long, until
 from sites import Regression, batch_norm_client, nudge
 from test_simulate import ROOT, SMALL, InFolder
@@ -66,7 +66,7 @@ def killed_simulation(make_client, saved, kill, **job):
     """
     def kill_both(*at):
         if at == (2, kill):
-            for worker in list(tributary.worker._live):
+            for worker in list(tributary._worker._live):
                 if worker.socket:
                     worker.process.kill()
                     worker.process.wait()

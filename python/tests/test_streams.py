@@ -15,8 +15,8 @@ from unittest import mock
 import torch
 
 from cluster import LONG, SOAK, Cluster
-from tributary.ranks import dump, load
-from tributary.seeds import seed_all
+from tributary._core.ranks import dump, load
+from tributary._core.seeds import seed_all
 
 HAS_DATASETS = all(map(importlib.util.find_spec, ("transformers", "accelerate", "datasets")))
 if HAS_DATASETS:

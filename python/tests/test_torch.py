@@ -7,7 +7,7 @@ import torch
 
 import tributary
 from cluster import Cluster
-from tributary.batches import Batches
+from tributary._loop.batches import Batches
 
 torch.set_num_threads(1)
 

@@ -28,7 +28,7 @@ class Typing(unittest.TestCase):
         self.dir = pathlib.Path(folder.name)
         program = self.dir / "program"
         program.touch()
-        build = [sys.executable, ROOT / "python" / "wheel.py", program, self.dir, "linux_amd64"]
+        build = [sys.executable, ROOT / "python" / "tools" / "wheel.py", program, self.dir, "linux_amd64"]
         subprocess.run(build, env={"TRIBUTARY_PS": program}, check=True, stdout=subprocess.DEVNULL)
         with zipfile.ZipFile(next(self.dir.glob("*.whl"))) as wheel:
             wheel.extractall(self.dir / "site")

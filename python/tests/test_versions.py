@@ -8,7 +8,7 @@ import unittest
 import unittest.mock
 
 import tributary
-from tributary.worker import Worker
+from tributary._worker import Worker
 
 # It answers the greeting as the program of release 0.10.0 does.
 OLD = f"""#!{sys.executable}

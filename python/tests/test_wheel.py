@@ -14,7 +14,7 @@ import zipfile
 
 import tributary
 from cluster import PS, Cluster, long
-from tributary.worker import program
+from tributary._worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
 
@@ -28,7 +28,7 @@ class Wheel(unittest.TestCase):
     def build(self):
         """The wheel, built from the programs that are tested."""
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
-        subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir, system, "0.0.1"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([sys.executable, ROOT / "python" / "tools" / "wheel.py", program(), self.dir, system, "0.0.1"], check=True, stdout=subprocess.DEVNULL)
         (wheel,) = self.dir.glob("*.whl")
         self.assertLess(wheel.stat().st_size, 50e6)  # the server takes twice as much as the worker
         return wheel
@@ -105,7 +105,7 @@ class Wheel(unittest.TestCase):
     @long
     def test_source_archive(self):
         """The archive alone is enough for pip to build the package, with the metadata of pyproject.toml."""
-        subprocess.run([sys.executable, "-c", "import sys, backend; backend.build_sdist(sys.argv[1])", self.dir], cwd=ROOT / "python", check=True)
+        subprocess.run([sys.executable, "-c", "import sys, backend; backend.build_sdist(sys.argv[1])", self.dir], cwd=ROOT / "python" / "tools", check=True)
         run = self.shell()
         run("pip install ../tributary_ps-*.tar.gz")
         self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")

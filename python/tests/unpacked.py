@@ -2,7 +2,7 @@
 
 from unittest import mock
 
-from tributary.worker import Worker
+from tributary._worker import Worker
 
 
 def unpacked():

@@ -1,4 +1,4 @@
-"""Lets `pickle` find the classes in models that releases up to 0.3.0 have saved."""
+"""Lets `pickle` find the classes in the pickles of releases up to 0.10.0, which name private modules."""
 
 import importlib
 import sys
@@ -6,12 +6,13 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Optional
 
-# The present location of each module that such a model can name.
+# The present location of each module that such a pickle can name.
 MOVED = {
     "embedding": "_tables.embedding",
     "exported": "_tables.exported",
     "losses": "_losses.losses",
     "row_gradients": "_tables.row_gradients",
+    "session": "_core.session",
 }
 
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"tributary/client"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/sim/local"
 )
 

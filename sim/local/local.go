@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/client"
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/server/cluster"
 	"tributary/job"
 	"tributary/job/plan"
 )

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/sim/local"
 	"tributary/worker"

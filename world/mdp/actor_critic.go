@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // ActorCritic learns a policy for episodes of a fixed length, with rewards from 0 to 1. Its critic is an optimistic

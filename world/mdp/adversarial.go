@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // Adversarial learns a policy for episodes of a fixed length that begin in state 0. Losses lie between 0 and 1, may

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // Contextual learns a policy for each of several contexts, which may come in any order. Episodes have a fixed length

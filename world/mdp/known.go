@@ -3,7 +3,7 @@ package mdp
 import (
 	"math"
 
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 )
 
 func blank(states, actions int) Process {

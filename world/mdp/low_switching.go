@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // LowSwitching learns a policy for episodes of a limited length. It keeps visits with a probability that is their

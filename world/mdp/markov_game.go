@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // Game is a game in normal form, in which each player chooses one of its deterministic policies. Joint policies are

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // Process is a finite Markov decision process. Its transition probabilities and rewards are indexed by state, action

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate/solve"
-	"tributary/internal/golden"
+	"tributary/internal/base/solve"
+	"tributary/internal/test/golden"
 )
 
 func TestGolden(t *testing.T) {

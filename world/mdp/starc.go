@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/aggregate/solve"
+	"tributary/internal/base/solve"
 )
 
 // Canonical forms of a reward are equal for rewards that differ by potential shaping. They are

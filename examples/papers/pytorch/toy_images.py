@@ -67,7 +67,7 @@ def imitate(model: nn.Module, images: torch.Tensor, digits: torch.Tensor, batch:
 
 def prepare(steps: int = 1500) -> Callable[[nn.Module], Measures]:
     """Writes the pairs, and the pretrained model unless it exists. It returns the measure of a model."""
-    table = torch.from_numpy(np.loadtxt(SCRIPTS.parents[1] / "dataset/digits/digits.csv.gz", np.float32, delimiter=","))
+    table = torch.from_numpy(np.loadtxt(SCRIPTS.parent / "data/digits.csv.gz", np.float32, delimiter=","))
     images, digits = table[:, :-1].reshape(-1, 1, 8, 8) / 8 - 1, table[:, -1].long()
     classes = [images[digits == digit] for digit in range(10)]
     ideals = torch.stack([x[x.sum((1, 2, 3)).topk(len(x) // 5).indices].mean(0) for x in classes])

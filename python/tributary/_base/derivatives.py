@@ -9,7 +9,7 @@ from .probing import probing
 from .trees import flatten
 
 if TYPE_CHECKING:
-    from ..session import Session
+    from .._core.session import Session
 
 # What each function gets and returns, for the message that asks for it.
 SIGNATURES = {

@@ -72,7 +72,7 @@ def _of_tensor(t: "torch.Tensor") -> bytes:
         pass
     import torch
 
-    from ..model import real
+    from .._core.model import real
     from .samples import can_sample
 
     if t.device.type != "cpu" or t.is_nested:  # To read another device, the host would have to wait for it.

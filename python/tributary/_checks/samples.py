@@ -12,7 +12,7 @@ import torch
 from .._base.guard import guarded
 from .._base.inner_tensors import is_dense
 from .._loop.devices import to_host
-from ..model import Named, is_float8, is_sharded, local, real
+from .._core.model import Named, is_float8, is_sharded, local, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
 OUTLINED = 32  # tensors of an outline

@@ -9,7 +9,7 @@ import weakref
 from typing import Optional
 
 from ..errors import TributaryError
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 
 OPENING = 10_000  # the milliseconds for which the first evaluation waits until the board is open
 

@@ -25,7 +25,7 @@ from .._base.arguments import launcher_ranks
 from .._base.once import WarnOnce
 from .._checks.training.evaluation_waits import EvaluationWaits
 from .._loop.due import Due
-from ..seeds import seed_of
+from .._core.seeds import seed_of
 from . import other_threads
 from .board import Board
 from .sharing import Sharing

@@ -11,7 +11,7 @@ import torch
 from .._base.generators import OF_PYTHON, States, global_states
 from .._base.inspection import attributes_of
 from .._base.reach import CALLABLES, Reach, value_of
-from ..seeds import seed_all
+from .._core.seeds import seed_all
 
 GENERATORS = (torch.Generator, random.Random, np.random.RandomState, np.random.Generator)
 GLOBAL = (torch.default_generator, *OF_PYTHON)

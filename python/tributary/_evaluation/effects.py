@@ -11,6 +11,7 @@ import numpy as np
 import torch
 
 from .._base.inspection import attributes_of
+from .._base.public import is_of_this_package
 from .._base.reach import CALLABLES, Reach, Variable, value_of
 from .._base.script_files import is_library
 
@@ -292,7 +293,7 @@ class Snapshot:
 
 
 def _holds_state(kind: type) -> bool:
-    return issubclass(kind, (torch.nn.Module, types.SimpleNamespace)) and not kind.__module__.startswith("tributary.")
+    return issubclass(kind, (torch.nn.Module, types.SimpleNamespace)) and not is_of_this_package(kind)
 
 
 def append(roots: dict[str, Any], appended: Appended, reach: Reach) -> None:

@@ -8,7 +8,7 @@ import torch
 
 from .._base.inner_tensors import inner_tensors, is_dense, is_wrapper
 from .._checks.checksums import checksum_of_whole
-from ..model import real
+from .._core.model import real
 
 DEEPEST = 3  # levels of attributes, as in `weight.quant_state.state2.absmax`
 

@@ -10,7 +10,7 @@ from torch.utils.data import DataLoader
 
 from .._loop.orders import check_loader, options_of
 from ..errors import Invalid
-from ..seeds import Batch, seed_all, seed_of
+from .._core.seeds import Batch, seed_all, seed_of
 from .caller import batches_in
 from .draws import OwnGenerators, has_drawn_since_seeding
 from .undivided import Undivided

@@ -13,7 +13,7 @@ from .._base.generators import States, global_states
 from .._base.inner_tensors import inner_tensors
 from .._base.reach import Reach
 from .._checks.checksums import checksum_of, checksum_of_whole
-from ..seeds import generators, seed_all, seed_of
+from .._core.seeds import generators, seed_all, seed_of
 from . import reader, results
 from .autocast import AutocastWatch
 from .draws import OwnGenerators

@@ -12,7 +12,7 @@ import numpy as np
 
 from .._base import plain_values
 from ..errors import Invalid
-from ..worker import Worker
+from .._worker import Worker
 from .client_arrays import Arrays, as_arrays, check_finite
 from .hooks import ClientResult
 

@@ -5,11 +5,13 @@ from typing import Any, Mapping
 import numpy as np
 
 from .._base import plain_values
+from .._base.public import public
 from ..errors import Invalid
 
 Encoded = dict[str, bytes]  # the bulk values of one client's config, by key
 
 
+@public
 class Bulk:
     """Marks a value of a config that the hook `configure` returns, so that `fit` gets it unchanged and in any size.
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from .._base import plain_values
 from ..errors import Invalid
-from ..worker import Worker
+from .._worker import Worker
 from .state_files import CallState
 
 

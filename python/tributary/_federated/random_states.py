@@ -20,7 +20,7 @@ def _active_generators() -> list[Any]:
     """Returns torch's generators of the CPU and of the accelerators, without initializing CUDA."""
     if not (torch := sys.modules.get("torch")):
         return []
-    from .. import seeds
+    from .._core import seeds
 
     devices = [
         torch.device(kind, index)

@@ -120,7 +120,7 @@ class WideTensors:
 
 
 def _module(client: Any) -> Any:
-    from ..model import unwrap
+    from .._core.model import unwrap
 
     return unwrap(client.model)
 

@@ -9,7 +9,7 @@ import torch
 import torch.distributed as dist
 
 from .. import errors
-from ..site import Site
+from .._core.site import Site
 from .client_arrays import Arrays
 from .client_calls import Calls
 from .lanes import Lane

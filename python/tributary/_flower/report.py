@@ -1,4 +1,4 @@
-"""Writes an app's rounds to the file that `tributary status` and the live page read (watch/round.go).
+"""Writes an app's rounds to the file that `tributary status` and the live page read (internal/core/watch/round.go).
 
 Flower's Grid knows no rounds. A strategy says when one begins, and what it has aggregated. For any other app, a round
 begins when the messages get another `group_id` or `server-round`, or else when a type of message recurs. Its metrics

@@ -15,7 +15,7 @@ from typing import Any, Iterator, Optional
 
 from .._federated import attachments
 from ..errors import Invalid, TributaryError
-from ..worker import Worker
+from .._worker import Worker
 from . import contract, files
 from .app import App
 from .letters import EXPIRED, Body, Head, Reply, error_reply

@@ -13,7 +13,7 @@ from .._base.once import WarnOnce
 from .._federated import attachments
 from .._federated.client_calls import start_worker, wait_flag
 from ..errors import TributaryError
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 from .app import App
 from .letters import EXPIRED, UNAVAILABLE, UNKNOWN, Head, Letter, Reply, Terms, error_reply
 

@@ -31,8 +31,8 @@ from .._loop.notes import notes_in
 from .._loop.objects import MOST_BYTES, to_text
 from .._wrap.finished import Finished
 from ..errors import Done, Invalid, TributaryError
-from ..session import Session
-from ..torch import Optimizer
+from .._core.session import Session
+from .._optimizers.optimizer import Optimizer
 
 log = logging.getLogger("tributary")
 

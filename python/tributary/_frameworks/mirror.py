@@ -13,7 +13,7 @@ from .._evaluation.board import end_child
 from .._launch import machines
 from .._launch.leading import LeadFile
 from ..errors import Invalid, TributaryError
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 
 PATIENCE = 15.0  # seconds for which a process waits until one with the wanted files has started
 POLL = 0.005

@@ -55,7 +55,7 @@ def _call_after(module: types.ModuleType, owner: str, method: str, then: Callabl
 
 
 def _lead(framework: Any, prepared: list) -> None:
-    ours = getattr(sys.modules.get("tributary.torch"), "Optimizer", ())
+    ours = getattr(sys.modules.get("tributary._optimizers.optimizer"), "Optimizer", ())
     for optimizer in prepared:
         if isinstance(optimizer, ours) and not counts.is_in_trainer():
             from .main_process import lead_by_default

@@ -12,7 +12,7 @@ from .._base.arguments import job_name
 from .._base.findings import Allow, Refusals
 from .._base.scratch import scratch_file
 from ..errors import Refused, TributaryError
-from ..worker import flags
+from .._worker import flags
 from .final_model import FINDINGS
 from .launch import server_program
 

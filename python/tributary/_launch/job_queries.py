@@ -4,7 +4,7 @@ import contextlib
 from typing import Iterator, NamedTuple, Optional
 
 from ..errors import TributaryError
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 
 CONNECTION = ("nats", "join", "token", "creds", "ca")  # the arguments that name a cluster
 

@@ -9,7 +9,7 @@ from typing import Any, Optional
 from .._base import run_folder
 from .._base.arguments import job_name
 from .._base.threads import listed
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 
 log = logging.getLogger("tributary")
 

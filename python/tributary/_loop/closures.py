@@ -13,10 +13,10 @@ from .._base.collectives import lend
 from .._base.generators import global_states
 from .._base.probing import probing
 from ..errors import Invalid
-from ..model import real, zero_gradient
-from ..seeds import readable
-from ..session import Views
-from ..site import Alone
+from .._core.model import real, zero_gradient
+from .._core.seeds import readable
+from .._core.session import Views
+from .._core.site import Alone
 from .member import Member
 from .tensors import ModelTensors
 

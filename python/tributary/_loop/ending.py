@@ -6,7 +6,7 @@ from typing import Iterable
 
 from .._base.run_folder import tell_launcher
 from ..errors import Done, Stopped
-from ..session import Session
+from .._core.session import Session
 
 
 def pass_ranks(session: Session, step: int, ranks: Iterable[int]) -> None:

@@ -8,7 +8,7 @@ import numpy as np
 import torch
 
 from ..errors import Invalid
-from ..model import local
+from .._core.model import local
 from .objects import MOST_BYTES, Stateful, from_text, is_plain, to_text, too_large
 
 Texts = dict[str, str]  # the saved values of some fields, by their saved keys

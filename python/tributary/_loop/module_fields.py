@@ -7,7 +7,7 @@ from typing import Any, Mapping
 import numpy as np
 import torch
 
-from ..model import own_name
+from .._core.model import own_name
 from .fields import Fields, Texts, leaves
 from .objects import MOST_BYTES, is_plain
 

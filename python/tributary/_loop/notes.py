@@ -2,7 +2,7 @@
 
 from typing import Callable, Iterable, Optional
 
-from ..ranks import Common, load
+from .._core.ranks import Common, load
 from .member import Member
 
 

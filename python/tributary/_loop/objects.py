@@ -10,7 +10,7 @@ import numpy as np
 import torch
 
 from ..errors import Invalid
-from ..session import MAX_STATE
+from .._core.session import MAX_STATE
 
 MOST_BYTES = MAX_STATE // 8  # A push carries two states, as strings within JSON, beside the rank's other notes.
 

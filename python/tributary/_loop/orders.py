@@ -9,7 +9,7 @@ import torch
 
 from .._base.generators import seeded
 from ..errors import Invalid, TributaryError
-from ..seeds import seed_of
+from .._core.seeds import seed_of
 
 COMPARED = 64  # batches at the start of the first epoch, by which samplers are compared
 LOADER_OPTIONS = ("collate_fn", "num_workers", "pin_memory", "worker_init_fn", "multiprocessing_context", "timeout")

@@ -6,7 +6,7 @@ from typing import Iterable, Mapping, MutableMapping, Union
 import torch
 
 from ..errors import Invalid
-from ..model import is_sharded
+from .._core.model import is_sharded
 from .fields import Attributes, Entries, Fields, Held, LargeState, address, is_data, leaves
 from .module_fields import EXTRA, InnerNumbers, Numbers, overrides
 from .objects import Stateful, save_states

@@ -7,7 +7,7 @@ import numpy as np
 import torch
 
 from .._base.deferred import Deferred
-from ..model import Named, can_travel
+from .._core.model import Named, can_travel
 
 # These are the names that the safetensors format has for the types. A buffer of another type stays in the job.
 INTEGERS = {torch.int64: "I64", torch.int32: "I32", torch.int16: "I16", torch.int8: "I8", torch.uint8: "U8"}

@@ -24,8 +24,8 @@ from .._base.findings import Refusals
 from .._base.guard import guarded
 from .._tables.tables import refuse_tables
 from ..errors import Invalid
-from ..model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
-from ..site import Alone, Site
+from .._core.model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
+from .._core.site import Alone, Site
 from .scaling import calling_scaler
 
 if TYPE_CHECKING:

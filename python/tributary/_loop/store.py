@@ -7,7 +7,7 @@ from typing import Any
 import torch
 
 from ..errors import Invalid
-from ..model import Named, own_name
+from .._core.model import Named, own_name
 from .fields import Attributes, Fields, Texts
 from .objects import MOST_BYTES
 from .parts import DICTIONARY, Parts, is_finite, tensors_in

@@ -6,9 +6,9 @@ from typing import Iterable, Optional, Sequence
 import numpy as np
 import torch
 
-from ..memory import Pinned
-from ..model import is_sharded, real
-from ..session import Views
+from .._core.memory import Pinned
+from .._core.model import is_sharded, real
+from .._core.session import Views
 from .member import Member
 from .sharded import as_sharded, put
 

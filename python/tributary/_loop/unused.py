@@ -5,7 +5,7 @@ from typing import Callable, Sequence
 
 import torch
 
-from ..model import is_sharded, local
+from .._core.model import is_sharded, local
 
 
 class UnusedTensors:

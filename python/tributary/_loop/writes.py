@@ -20,7 +20,7 @@ import torch
 
 from .._base.guard import guarded
 from .._checks.samples import can_sample, differs
-from ..model import local, real
+from .._core.model import local, real
 from .aliases import Aliases
 from .description import JobDescription
 from .member import Member

@@ -16,7 +16,7 @@ from typing import Any, Optional, Sequence
 import numpy as np
 
 from ..errors import Invalid, Lost, TributaryError
-from ..worker import program
+from .._worker import program
 
 MAX_NUMBERS = 1 << 27  # in one request; the same as in cmd/internal/bridge/losses/serve.go
 

@@ -9,6 +9,7 @@ from torch.autograd.function import once_differentiable
 
 from .._base.arguments import plain
 from .._base.probing import is_probing
+from .._base.public import public
 from ..errors import Invalid
 from .loss_process import Matrices, ask
 
@@ -59,6 +60,7 @@ def loss(
     return Loss(settings)
 
 
+@public
 class Loss(torch.nn.Module):
     """A torch module that computes a built-in loss. `tributary.loss` creates it.
 

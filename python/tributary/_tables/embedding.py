@@ -10,6 +10,7 @@ import torch
 import torch.nn.functional as F
 
 from .._base.arguments import plain
+from .._base.public import public
 from ..errors import Invalid, TributaryError
 from .exported import ModelFile, Path, StoredRows, optimizer_state, table_names
 from .row_files import read_table
@@ -245,16 +246,19 @@ class Table(torch.nn.Module):
             )
 
     def __getstate__(self) -> dict:
-        """A copy has no connection to the job."""
+        """A copy has no connection to the job, and a pickle names no private class."""
         self._warn_of_missing_rows()
-        state = {key: value for key, value in vars(self).items() if key != "_compiled_call_impl"}
-        return {
-            **state,
-            "_gradients": RowGradients(),
-            "_source": self._source if isinstance(self._source, StoredRows) else None,
-        }
+        state = {key: value for key, value in vars(self).items() if key not in ("_compiled_call_impl", "_gradients")}
+        return {**state, "_source": self._source.__getstate__() if isinstance(self._source, StoredRows) else None}
+
+    def __setstate__(self, state: dict) -> None:
+        super().__setstate__({**state, "_gradients": RowGradients()})
+        if isinstance(state["_source"], dict):  # Pickles of 0.10.0 have the object itself.
+            self._source = StoredRows.__new__(StoredRows)
+            vars(self._source).update(state["_source"])
 
 
+@public
 class Embedding(Table):
     """An embedding layer that accepts any int64 id and keeps its vectors (rows) on the servers (docs/embeddings.md).
 
@@ -305,6 +309,7 @@ class Embedding(Table):
         return rows.index_select(0, index.reshape(-1)).view(*index.shape, self.dim)
 
 
+@public
 class EmbeddingBag(Table):
     """Like `torch.nn.EmbeddingBag`, this combines the rows of each bag of ids. `load` works as for `Embedding`.
 

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from ..errors import Invalid, TributaryError
-from ..worker import Worker
+from .._worker import Worker
 
 
 class RowsGone(TributaryError):

@@ -17,7 +17,7 @@ from .._base.guard import guarded
 from .._base.once import WarnOnce
 from .._launch.job_queries import connection_of, describe
 from ..errors import Invalid, JobDiffers, TributaryError
-from ..worker import Worker, flags
+from .._worker import Worker, flags
 from . import sparse_adam
 from .embedding import ROOT_NAME, Table
 from .exported import StoredRows

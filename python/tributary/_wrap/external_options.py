@@ -8,9 +8,9 @@ import torch
 from .._base.arguments import clip_section, plain
 from .._tables.tables import job_modules
 from ..errors import Invalid
-from ..model import is_sharded
-from ..schedule import table
-from ..torch import Optimizer
+from .._core.model import is_sharded
+from .._core.schedule import table
+from .._optimizers.optimizer import Optimizer
 from .local_optimizers import CLIPS, needs_closure
 from .torch_rules import Untranslatable
 

@@ -8,8 +8,8 @@ import torch
 from .._base.state_marks import with_marks
 from .._launch.job_queries import connected
 from ..errors import TributaryError
-from ..follower import Follower
-from ..model import own_name, unwrap
+from .._optimizers.follower import Follower
+from .._core.model import own_name, unwrap
 from .torch_rules import translate
 
 

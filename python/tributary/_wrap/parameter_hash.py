@@ -12,7 +12,7 @@ import numpy as np
 import torch
 
 from .._loop.joined import joined
-from ..model import real
+from .._core.model import real
 
 ROW = 1 << 15  # words that give one sum
 ROWS_AT_ONCE = 256  # Their products take 64 MiB of the device's memory.

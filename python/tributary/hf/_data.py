@@ -11,7 +11,7 @@ from .._frameworks.sampled import Sampled
 from .._frameworks.share import LoaderShare
 from .._loop.orders import check_loader, samplers_in
 from ..errors import Invalid
-from ..seeds import Batch
+from .._core.seeds import Batch
 from ._forms import Form
 from ._stream import StreamStart
 from ._subclasses import generation_batches, has_own_order

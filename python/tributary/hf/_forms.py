@@ -7,16 +7,16 @@ from typing import Any, ContextManager, Iterator, Optional
 
 import torch
 
-from .. import batches
+from .._loop import batches
 from .._base.once import WarnOnce
 from .._frameworks.sampled import Sampled
 from .._loop.loop import Loop
 from .._loop.tensors import Round
 from .._wrap.schedulers import Schedulers
 from .._wrap.wrapping import wrap
-from ..diloco import DiLoCo
+from .._diloco.diloco import DiLoCo
 from ..errors import Invalid
-from ..torch import Optimizer
+from .._optimizers.optimizer import Optimizer
 from ._stream import Stream, StreamStart
 from ._totals import Row, note_step
 

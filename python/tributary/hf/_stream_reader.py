@@ -18,7 +18,7 @@ import torch
 from .._base.once import WarnOnce
 from .._base.pipelines import FunctionState, at_epoch, why_not_resumable
 from .._checks.checksums import checksum_of
-from ..seeds import seed_all
+from .._core.seeds import seed_all
 
 KEEPS_STATE = "a function of its map() or filter() has variables that change"
 

@@ -16,7 +16,7 @@ from typing import Any, Callable, Iterator, NoReturn, Optional
 from .._base.attributes import replacing
 from .._frameworks.job_state import JobState
 from ..errors import Refused
-from ..torch import Optimizer
+from .._optimizers.optimizer import Optimizer
 from ._collected import Collected
 from ._rank_metrics import MOST_BYTES, RankMetrics
 from ._sums import LoggedSums, is_synced

@@ -8,7 +8,7 @@ from torch.utils import data
 
 from .._frameworks.sampled import Sampled
 from .._loop.orders import Orders
-from ..seeds import Batch
+from .._core.seeds import Batch
 
 
 def training_data(trainer: Any, loader: data.DataLoader, ranks: int, seed: int, is_old: bool) -> Sampled:

@@ -6,7 +6,7 @@ from .._frameworks.csv_logs import begin_new_versions
 from .._frameworks.job_state import JobState
 from .._launch.last_leader import LastLead
 from .._wrap.finished import Finished, has_own_eval
-from ..torch import Optimizer
+from .._optimizers.optimizer import Optimizer
 from ._figures import KEY, Figures
 from ._kept import KeptState
 from ._outputs import Outputs

@@ -1,6 +1,6 @@
 package attach
 
-import "tributary/internal/shm"
+import "tributary/internal/base/shm"
 
 // Area is a region of shared memory that grows on demand. The zero value is empty.
 type Area struct {

@@ -18,7 +18,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 )
 
 // Protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you

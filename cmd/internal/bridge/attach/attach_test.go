@@ -14,12 +14,12 @@ import (
 
 // The Python package and this program are changed together.
 func TestProtocolOfPackage(t *testing.T) {
-	text, err := os.ReadFile("../../../../python/tributary/worker.py")
+	text, err := os.ReadFile("../../../../python/tributary/_worker.py")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := fmt.Sprintf("\nPROTOCOL = %d\n", Protocol); !strings.Contains(string(text), want) {
-		t.Errorf("python/tributary/worker.py lacks %q", want)
+		t.Errorf("python/tributary/_worker.py lacks %q", want)
 	}
 }
 

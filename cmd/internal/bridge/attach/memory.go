@@ -9,7 +9,7 @@ import (
 
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 )
 
 // Memory is the memory that this process shares with its parent, in numbered regions. Any goroutine may use region 0,

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 // RunFolder is the folder of the journals, which TRIBUTARY_RUN_FOLDER names. In it, `tributary run` leaves marks for

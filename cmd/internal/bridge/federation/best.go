@@ -12,12 +12,12 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/measure"
-	"tributary/round"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 // scoreWord matches the usual names of metrics that are better when higher.

@@ -11,11 +11,11 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/fedopt"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/measure"
-	"tributary/round"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -12,9 +12,9 @@ import (
 	"tributary/cmd/internal/bridge/training"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/watch"
 	"tributary/worker"
 )
 

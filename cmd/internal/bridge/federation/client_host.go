@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/sim/federated"
-	"tributary/watch"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 )
 
 // clientHost is where the clients of a run compute: in the parent ([parentHost]), or at real sites ([siteServer]). Its

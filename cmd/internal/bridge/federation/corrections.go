@@ -3,8 +3,8 @@ package federation
 import (
 	"context"
 
-	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/worker"

@@ -9,8 +9,8 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/fedopt"
+	"tributary/internal/sim/federated"
 	"tributary/measure"
-	"tributary/sim/federated"
 	"tributary/worker"
 )
 

@@ -12,7 +12,7 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/bridge/training"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 	"tributary/job"
 )
 

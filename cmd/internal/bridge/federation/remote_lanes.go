@@ -11,11 +11,11 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/fedopt"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/round"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/round"
-	"tributary/sim/federated"
 	"tributary/worker"
 )
 

@@ -18,10 +18,10 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/comm"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 type serveRequest struct {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"tributary/round"
-	"tributary/watch"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
 )
 
 // siteFailures gives a script's run the rules of federated.all_sites. It is safe for concurrent use.

@@ -17,13 +17,13 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/measure"
-	"tributary/privacy"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 // runFolder returns the folder of a simulation, which it creates unless the run has begun. For a resumed run it gives

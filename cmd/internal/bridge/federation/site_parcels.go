@@ -7,9 +7,9 @@ import (
 	"math"
 
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // These are the parts of a call from a script to a site, and of the site's reply. Vectors are little-endian float32.

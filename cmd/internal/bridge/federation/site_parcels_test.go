@@ -8,8 +8,8 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // receive passes a reply with the given head and lengths of its other parts through terms.

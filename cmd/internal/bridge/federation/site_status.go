@@ -11,7 +11,7 @@ import (
 
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // siteReporter tells the operator what the sites of a run are doing: in the script's log, and in the file that the web

@@ -12,11 +12,11 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/core/round"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/round"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 // hooks returns a Go function for each hook listed in names. Each function calls the user's method in the parent.

@@ -12,7 +12,7 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // This file makes sure that the result of a study goes only to the experiment that made it.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/internal/mistake"
-	"tributary/internal/rng"
+	"tributary/internal/base/mistake"
+	"tributary/internal/base/rng"
 	"tributary/objective"
 	"tributary/optim"
 	"tributary/tape"

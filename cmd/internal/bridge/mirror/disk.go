@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 // keptSteps is the number of steps of which a disk keeps a name's entries. A job that rolls back may name the one before

@@ -12,7 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/internal/atomicfile"
+	"tributary/internal/base/atomicfile"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // HubOptions describe a run to its [Hub].

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
-	"tributary/protocol"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/protocol"
 )
 
 // redirect answers a Join, with which every site begins. Only a site that knows the error code goes on with Attend, so

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 func TestReplyToAnEarlierCallIsIgnored(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // SiteState says what a site is doing.

@@ -8,7 +8,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // LinkOptions say which site joins which job.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
 )
 
 // The tail of a Parcel message has an entry for each part: its length and checksum as little-endian uint64, and in one

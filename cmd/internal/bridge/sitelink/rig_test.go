@@ -13,8 +13,8 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
-	"tributary/internal/pieces"
+	"tributary/internal/base/pieces"
+	"tributary/internal/test/bubble"
 )
 
 const testJob = "study"

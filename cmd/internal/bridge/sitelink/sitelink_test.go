@@ -14,8 +14,8 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/internal/pieces"
-	"tributary/internal/tier"
+	"tributary/internal/base/pieces"
+	"tributary/internal/test/tier"
 )
 
 var long = randomBytes(1, 3*pieces.Len+5)

@@ -13,8 +13,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // edit holds the changes of settings that a restarted script asks for in its existing job.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/aggregate"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"

@@ -10,8 +10,8 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // leaveTime is how long [jobs.delete] waits for a job's workers to leave. It exceeds the default of timeouts.worker,

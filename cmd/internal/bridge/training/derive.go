@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
+	"tributary/internal/builtin/train"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/train"
 )
 
 // hvp is the [query] for the product of the Hessian with the vector in region 0. Other queries are role names.

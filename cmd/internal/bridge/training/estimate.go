@@ -8,8 +8,8 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
-	"tributary/estimate"
-	"tributary/internal/seeded"
+	"tributary/internal/base/seeded"
+	"tributary/internal/research/estimate"
 )
 
 // estimation is a zeroth-order estimate of one rank's gradient, from losses that the parent computes. The estimator

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"tributary/internal/arguments"
+	"tributary/internal/base/arguments"
 )
 
 // The parent sends its options as they were typed. Their secrets end here: scripts and experiments compare options by

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 )
 

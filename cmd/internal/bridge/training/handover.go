@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 	"tributary/job"
 )
 

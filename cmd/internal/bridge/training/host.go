@@ -14,7 +14,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/shm"
+	"tributary/internal/base/shm"
 	"tributary/job"
 	"tributary/job/plan"
 )

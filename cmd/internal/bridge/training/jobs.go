@@ -9,7 +9,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/comm"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // jobs answers the requests about a job that the parent names, and need not have joined.

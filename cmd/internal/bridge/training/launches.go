@@ -15,9 +15,9 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // A process asks the other scripts of a job up to launchQuestions times for their launch, and waits launchPatience for

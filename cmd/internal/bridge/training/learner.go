@@ -7,8 +7,8 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // learnerReply holds the fields of the replies to a learner's requests.

@@ -9,7 +9,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 )
 

@@ -5,10 +5,10 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/core/snapshot"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"
-	"tributary/snapshot"
 )
 
 // loopCode holds the fields of a [Description] with which a new job follows what a torch loop does around its step.

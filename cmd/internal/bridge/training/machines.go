@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // MachinesVariable is the environment variable in which `tributary run --machines` passes [Machines] to its scripts.

@@ -6,7 +6,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 	"tributary/optim"
 )

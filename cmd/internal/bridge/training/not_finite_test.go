@@ -8,7 +8,7 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/optim"
 )
 

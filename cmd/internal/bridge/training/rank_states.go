@@ -9,7 +9,7 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/internal/core/protocol"
 )
 
 // A short state travels in a request or a reply. A longer one, and the body of any state, pass through shared memory: one

@@ -9,7 +9,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // programKey is the suffix of [admin.DataKey] under which a job keeps a [program].

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/client"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"

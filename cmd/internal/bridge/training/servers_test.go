@@ -10,10 +10,10 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/bubble"
+	"tributary/internal/core/protocol"
+	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/protocol"
 )
 
 func TestNewJobWaitsForTheServersOfItsList(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/internal/packed"
+	"tributary/internal/base/packed"
 	"tributary/optim"
 )
 

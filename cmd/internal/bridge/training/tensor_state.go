@@ -9,10 +9,10 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/snapshot"
 )
 
 // stateEntry describes one array of the optimizer state that a new job begins with. The arrays follow the parameters in

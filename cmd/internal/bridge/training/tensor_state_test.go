@@ -9,9 +9,9 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/core/snapshot"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/snapshot"
 )
 
 // firstWith returns the first checkpoint of a job with two rules, given the state that follows its 8 parameters.

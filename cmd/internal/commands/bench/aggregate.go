@@ -11,10 +11,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/aggregate"
 	"tributary/cmd/internal/commands/bench/kernelbench"
 	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/comm"
+	"tributary/internal/core/aggregate"
 	"tributary/job"
 )
 

@@ -20,7 +20,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster"
 	"tributary/cmd/internal/commands/bench/compare"
 	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/cmd/internal/frontend/cli"
@@ -28,6 +27,7 @@ import (
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/keys"
+	"tributary/internal/server/cluster"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"

@@ -24,11 +24,11 @@ bench-muon: build ## a server's CPU time for a whole Muon step, against torch's 
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_muon.py --turns $(TURNS)
 
 bench-page: ## what looking at a run costs; needs chromium
-	TRIBUTARY_BROWSER=1 TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestPageFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
+	TRIBUTARY_BROWSER=1 TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestPageFigures ./internal/test/e2e | grep -E 'turn|RESULT|FAIL|ok'
 
 bench-python: build ## Python workers against Go's
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_memory.py
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_workers.py
 
 bench-fsdp: build ## memory and step time under FSDP2, with the Python of make python-current
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(CURRENT_PYTHON) python/benchmarks/bench_fsdp.py
@@ -53,7 +53,7 @@ bench-return: build ## the seconds of a machine's loss and return, and a calm st
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_return.py $(ROWS)
 
 bench-growth: ## messages and CPU time of each of 4, 32 and 128 simulated machines; needs Linux
-	$(GO) test -run '^$$' -bench Growth -benchtime 1x -timeout 1h ./sim/faults
+	$(GO) test -run '^$$' -bench Growth -benchtime 1x -timeout 1h ./internal/sim/faults
 
 bench-launchers: build ## start, idle time, steps and a loss with real launchers; needs root and make python-current; ROWS="4 32"
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_launchers.py $(ROWS)
@@ -97,7 +97,7 @@ bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretra
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_diloco_claim.py
 
 bench-diloco: build ## the experiments and DiLoCo figures of docs/research/method-benchmarks.md; SIZE=reduced
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco.py --size $(or $(SIZE),full)
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_diloco.py --size $(or $(SIZE),full)
 
 bench-step: ## whole steps, separate processes in turns; JSON=1, TURNS=3
 	$(GO) run ./cmd/ps bench step --params 1,10,25 --runs $(TURNS) $(LINES)
@@ -115,7 +115,7 @@ bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1
 	$(GO) run ./cmd/ps bench federated --runs $(TURNS) $(LINES)
 
 bench-sites: ## registered clients: traffic when not invited, bytes when cut off, the coordinator's memory, checkpoints
-	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestClientFigures ./e2e | grep -E 'RESULT|FAIL|ok'
+	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestClientFigures ./internal/test/e2e | grep -E 'RESULT|FAIL|ok'
 
 bench-run-server: build ## a round of run_server beside submit on a slow link, and the script's memory; needs root and make python-current
 	for what in link memory; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_run_server.py $$what || exit; done
@@ -128,13 +128,13 @@ bench-flower: build ## tributary flower simulate beside Flower's simulation on R
 	TRIBUTARY_PS=bin/ps PYTHONPATH=$(CURDIR)/python "$(FLOWER_ENV)/bin/python" python/benchmarks/bench_flower.py $(ROWS)
 
 bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
-	TRIBUTARY_FIGURES=1 $(PLAIN) $(TEST) -count=1 -v -run TestManyWorkersFigures ./e2e
+	TRIBUTARY_FIGURES=1 $(PLAIN) $(TEST) -count=1 -v -run TestManyWorkersFigures ./internal/test/e2e
 
 bench-uplink: build ## how many updates of a learner count, of those that an uplink of 1 Mbit/s allows
 	TRIBUTARY_FIGURES=1 TRIBUTARY_LONG=1 $(PYTHON) $(PYTHON_TESTS) -v test_learners.Learners.test_slow_uplink
 
 bench-mixed: ## federated rounds with one worker behind the broker and two direct, against all behind the broker
-	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
+	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./internal/test/e2e | grep -E 'turn|RESULT|FAIL|ok'
 
 bench-federated-results: data ## the tables and pictures of docs/research/federated-results.md; broken off, it goes on
 	$(GO) run ./cmd/ps bench compare examples/federated/results.yaml --keep runs/federated-results.jsonl --out docs/pictures

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/curves"
-	"tributary/watch"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
 )
 
 // highest returns the highest step that any shard has reported.

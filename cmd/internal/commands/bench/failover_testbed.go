@@ -14,8 +14,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // testbed is a cluster of local processes (a broker, three servers and the workers) that runs a job that does not end.

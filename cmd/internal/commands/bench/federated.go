@@ -18,11 +18,11 @@ import (
 	"tributary/cmd/internal/commands/bench/kernelbench"
 	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/cmd/internal/local/proc"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/train"
+	"tributary/internal/builtin/train"
 	"tributary/worker"
 )
 

@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 
 	"tributary/cmd/internal/commands/bench/kernelbench"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // benchKernelsCmd compares the speed of update rules and of gradient aggregation with the memory bandwidth.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
 )
 
 // benchScaleCmd measures how throughput, latency and memory scale with the number of workers and parameters, and what

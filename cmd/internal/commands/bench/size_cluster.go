@@ -15,9 +15,9 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/watch"
 	"tributary/worker"
 )
 

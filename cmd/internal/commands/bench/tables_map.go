@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"tributary/internal/shm"
+	"tributary/internal/base/role"
+	"tributary/internal/base/shm"
+	"tributary/internal/core/table"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/role"
-	"tributary/table"
 )
 
 // rowUpdater applies one step's gradients to embedding rows. A table's rows are hashed into buckets, and ids[i] holds

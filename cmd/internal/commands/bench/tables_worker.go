@@ -12,7 +12,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/worker"
 )
 

@@ -19,7 +19,7 @@ import (
 	"tributary/comm/broker"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 // benchTransportCmd measures the throughput of messages between two processes, over each transport.

@@ -13,16 +13,16 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/aggregate"
 	"tributary/cmd/internal/bridge/losses"
 	"tributary/cmd/internal/frontend/jobflags"
-	"tributary/dataset"
-	"tributary/estimate"
 	"tributary/fedopt"
-	"tributary/internal/pagetest"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/builtin/search"
+	"tributary/internal/core/aggregate"
+	"tributary/internal/research/estimate"
+	"tributary/internal/test/pagetest"
 	"tributary/objective"
 	"tributary/optim"
-	"tributary/search"
 	"tributary/worker"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"tributary/internal/pagetest"
+	"tributary/internal/test/pagetest"
 )
 
 // papersWithoutRows ends docs/research/papers.md.

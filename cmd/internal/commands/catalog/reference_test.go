@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/estimate"
 	"tributary/fedopt"
-	"tributary/internal/pagetest"
+	"tributary/internal/research/estimate"
+	"tributary/internal/test/pagetest"
 	"tributary/objective"
 	"tributary/optim"
 	"tributary/world"

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"tributary/aggregate"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/internal/core/aggregate"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"

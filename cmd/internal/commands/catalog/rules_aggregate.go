@@ -6,7 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
 )
 
 // aggregationRanks is the number of ranks that the descriptions of aggregation rules assume.

@@ -3,7 +3,7 @@ package catalog
 import (
 	"io"
 
-	"tributary/estimate"
+	"tributary/internal/research/estimate"
 )
 
 // printEstimates lists the gradient estimators, or explains the named one.

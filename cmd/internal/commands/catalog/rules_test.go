@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/aggregate"
+	"tributary/internal/core/aggregate"
 	"tributary/optim"
 )
 

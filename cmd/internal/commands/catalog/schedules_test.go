@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/pagetest"
+	"tributary/internal/test/pagetest"
 	"tributary/optim"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 
-	"tributary/cluster/node/metrics"
+	"tributary/internal/server/metrics"
 )
 
 // DecisionsCmd is the command `decisions`, which merges the decision logs of several servers into one.

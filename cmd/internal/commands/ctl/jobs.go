@@ -16,8 +16,8 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // JobsCmd lists jobs.

@@ -11,7 +11,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // jobOfRun is a job's status with the folder of its run.

@@ -15,8 +15,8 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
-	"tributary/internal/loopback"
-	"tributary/watch"
+	"tributary/internal/base/loopback"
+	"tributary/internal/core/watch"
 )
 
 // defaultBroker is the address that commands use if no flag names a cluster.

@@ -13,7 +13,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 	"tributary/job/plan"
 )
 

@@ -20,13 +20,13 @@ import (
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/measure"
 	"tributary/optim"
-	"tributary/protocol"
-	"tributary/watch"
 	"tributary/worker"
 )
 

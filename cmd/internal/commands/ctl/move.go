@@ -8,12 +8,12 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/roster"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/roster"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // DrainCmd is the command `drain`, which moves all shards, coordinators and checkpoints off a server.

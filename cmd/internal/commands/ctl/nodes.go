@@ -16,8 +16,8 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/protocol"
-	"tributary/watch"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 )
 
 // NodesCmd lists the cluster's processes.

@@ -14,7 +14,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // RestoreCmd is the command `restore`, which recreates jobs from the checkpoints on the servers' disks after the

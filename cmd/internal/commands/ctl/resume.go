@@ -11,18 +11,18 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/node/coord"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/coord"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // ResumeCmd is the command `resume`, which continues a stopped, halted or extended job from a checkpoint.

@@ -6,7 +6,7 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // query describes what the command looks for. Only --from and --spent-rounds work on a run that has ended.

@@ -12,8 +12,8 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // stepFlag lets the user accept an older checkpoint.

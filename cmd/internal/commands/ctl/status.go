@@ -19,10 +19,10 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/comm"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/protocol"
-	"tributary/watch"
 )
 
 // StatusCmd is the command `status`, which shows a job's progress and what blocks it.

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // printBackups writes the status rows about shard replication: backup replicas, failovers and discarded messages.

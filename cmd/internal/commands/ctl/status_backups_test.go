@@ -7,9 +7,9 @@ import (
 
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/follow"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 func TestStatusShowsBackups(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // shownClients is the number of registered clients that the status lists without --verbose.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 func TestStatusOfManyClientsListsThoseThatMatter(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // sayLearners writes the rows of the status that describe the learners of a DiLoCo job.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/server/cluster"
 )
 
 func TestLeftBehindIsReportedOnceItExceedsTheCheckpoints(t *testing.T) {

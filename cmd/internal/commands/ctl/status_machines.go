@@ -10,7 +10,7 @@ import (
 
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // folder returns the folder of the job's run, or nil if none is known.

@@ -12,7 +12,7 @@ import (
 
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 func TestStatusOfAJobThatStands(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // namesStudy reports whether the argument means the folder of a study. Without a slash it could also be a job's name,

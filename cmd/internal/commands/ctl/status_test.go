@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 func TestStatusShowsShardsOnlyWhenNeeded(t *testing.T) {

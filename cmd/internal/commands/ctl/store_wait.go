@@ -7,7 +7,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 var errStoreLost = errors.New("the launchers have lost the brokers' majority")

@@ -13,9 +13,9 @@ import (
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/watch"
 )
 
 // namesStudy reports whether a command's argument means the folder of a study. Without a slash it could also be a job's

@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
@@ -20,6 +19,7 @@ import (
 	"tributary/comm/broker"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
+	"tributary/internal/server/cluster"
 )
 
 // These tests follow the advice on faults that a test with real processes on one machine cannot bring about.

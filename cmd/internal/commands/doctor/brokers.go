@@ -19,7 +19,7 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/comm"
 	"tributary/comm/credentials"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 var noLog = slog.New(slog.DiscardHandler)

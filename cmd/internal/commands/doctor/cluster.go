@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
@@ -20,6 +19,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/credentials"
 	"tributary/comm/direct"
+	"tributary/internal/server/cluster"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/credentials"
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // Cmd is the command `doctor`.

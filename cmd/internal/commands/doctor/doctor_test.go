@@ -17,17 +17,17 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/serve"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/core/protocol"
+	"tributary/internal/server/cluster"
+	"tributary/internal/test/ports"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/protocol"
 )
 
 func check(t *testing.T, err error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"tributary/internal/quota"
+	"tributary/internal/base/quota"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/internal/quota/quotatest"
+	"tributary/internal/test/quotatest"
 )
 
 func TestAccountLimits(t *testing.T) {

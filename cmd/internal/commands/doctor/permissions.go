@@ -14,7 +14,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // placeholder replaces the name of a job or server in a NATS subject that is used only to test permissions.

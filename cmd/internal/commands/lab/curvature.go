@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"tributary/search/landscape"
+	"tributary/internal/research/landscape"
 	"tributary/worker"
 )
 

@@ -19,10 +19,10 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/builtin/search"
+	"tributary/internal/research/landscape"
 	"tributary/job"
-	"tributary/search"
-	"tributary/search/landscape"
 	"tributary/worker"
 )
 

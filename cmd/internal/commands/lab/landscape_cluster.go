@@ -14,9 +14,9 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/results"
+	"tributary/internal/builtin/search"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/search"
 	"tributary/worker"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/rng"
+	"tributary/internal/base/rng"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/worker"

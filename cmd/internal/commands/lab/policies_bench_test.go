@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/aggregate/solve"
 	"tributary/cmd/internal/commands/bench/stats"
 	"tributary/cmd/internal/commands/up"
 	"tributary/cmd/internal/local/proc"
+	"tributary/internal/base/solve"
 	"tributary/sim/local"
 	"tributary/worker"
 )

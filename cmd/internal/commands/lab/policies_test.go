@@ -17,13 +17,13 @@ import (
 
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/tier"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
+	"tributary/internal/test/tier"
 	"tributary/layout"
 	"tributary/objective"
 	"tributary/optim"
-	"tributary/sim/federated"
 	"tributary/tape"
-	"tributary/watch"
 	"tributary/worker"
 )
 

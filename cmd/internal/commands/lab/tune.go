@@ -14,9 +14,9 @@ import (
 	"tributary/cmd/internal/commands/up"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/frontend/results"
+	"tributary/internal/builtin/search"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/search"
 )
 
 // TuneCmd is the command `tune`, which searches the hyperparameters of a job.

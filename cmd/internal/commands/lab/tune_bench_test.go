@@ -8,8 +8,8 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/proc"
-	"tributary/search"
-	"tributary/sim/trial"
+	"tributary/internal/builtin/search"
+	"tributary/internal/sim/trial"
 	"tributary/worker"
 )
 

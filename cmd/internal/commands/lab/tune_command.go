@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"strings"
 
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 )
 
 // commandJob is the job file for tuning a command if the user names no file. The command after -- and the flags --over

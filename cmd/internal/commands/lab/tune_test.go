@@ -13,7 +13,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // tuning returns a search with four short trials.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/measure"
 	"tributary/worker"
 )

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 )
 

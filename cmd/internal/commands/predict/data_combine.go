@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // combine saves the schema that the pooled rows of several sites would have, from the sites' own schemas.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // Package dataset gives its advice in the fields of a job, such as data.ignore. The command `data` has flags in their

@@ -3,7 +3,7 @@ package predict
 import (
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 func TestSettingsAreWordedAsFlags(t *testing.T) {

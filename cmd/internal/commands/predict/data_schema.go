@@ -10,7 +10,7 @@ import (
 
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/job"
 	"tributary/worker"
 )

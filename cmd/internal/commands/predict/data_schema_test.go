@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 func TestDataSavesSchemaAndParts(t *testing.T) {

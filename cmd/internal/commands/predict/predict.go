@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/worker"
 )
 

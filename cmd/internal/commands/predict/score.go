@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // score counts a model's correct predictions on rows that have a label.

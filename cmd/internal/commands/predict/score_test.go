@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // Rows of unknown classes count as wrong and are named, and rare classes get their own figures.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"tributary/sim/faults"
+	"tributary/internal/sim/faults"
 )
 
 // FaultsCmd is the command `faults`, which runs the fault simulation for a range of seeds.

@@ -13,12 +13,12 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/learners"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/sim/learners"
-	"tributary/watch"
 )
 
 // simulateLearners simulates a DiLoCo job. It writes a line to rounds.jsonl each time all fragments have been updated.

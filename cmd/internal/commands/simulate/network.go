@@ -3,8 +3,8 @@ package simulate
 import (
 	"fmt"
 
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // announceNetwork prints, before a decentralized run starts, the topology of the nodes and its spectral gap, which

@@ -13,12 +13,12 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
 	"tributary/fedopt"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -16,14 +16,14 @@ import (
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/measure"
-	"tributary/sim/federated"
-	"tributary/watch"
 	"tributary/worker"
 )
 

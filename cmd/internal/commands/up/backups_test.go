@@ -9,7 +9,7 @@ import (
 
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // A run with one server gets a second one with its backups, and still starts that server when the backups go again.

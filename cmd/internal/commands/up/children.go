@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/serve"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
+	"tributary/internal/server/cluster"
 	"tributary/job/plan"
 	"tributary/worker"
 )

@@ -9,9 +9,9 @@ import (
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 	"tributary/worker"
 )
 

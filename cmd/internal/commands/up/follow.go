@@ -15,9 +15,9 @@ import (
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
-	"tributary/internal/shell"
-	"tributary/ledger"
-	"tributary/watch"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 )
 
 // follow shows the job's progress until the job has ended, and then saves its model. If ctx ends, it stops the job

@@ -12,7 +12,7 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // A signal must save the first steps, even if the latest polled status is from before the job began.

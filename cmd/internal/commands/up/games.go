@@ -9,7 +9,7 @@ import (
 
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
 	"tributary/measure"
 	"tributary/objective"
 	"tributary/worker"

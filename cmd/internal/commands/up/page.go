@@ -7,7 +7,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/frontend/webcmd"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // watched calls f. With --web, it serves the run's web page while f runs, and then sends browsers the final state.

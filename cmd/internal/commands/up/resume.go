@@ -8,21 +8,21 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/node/coord"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/frontend/results"
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/coord"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // restoreOutdated rebuilds the job's entries in the coordination store from its checkpoints, if the store is lost or

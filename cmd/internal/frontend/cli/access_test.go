@@ -14,7 +14,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // jwtBroker is a broker whose users have JWTs. The workers' permissions are attached to a signing key of their account,

@@ -15,7 +15,7 @@ import (
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/federation"
 	"tributary/cmd/internal/bridge/training"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // WorkerAttach is the command `worker attach`. A process that computes gradients in another language starts it as a

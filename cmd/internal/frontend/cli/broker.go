@@ -15,7 +15,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
 	"tributary/comm"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // Broker holds the flags that locate the NATS broker.

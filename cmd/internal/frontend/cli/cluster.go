@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"tributary/cluster/gossip"
-	"tributary/internal/login"
+	"tributary/internal/core/login"
 )
 
 // Secret is a flag's value that is never printed. The user gives either the value itself, or @FILE to read it from a

@@ -6,7 +6,7 @@ import (
 
 	"tributary/cluster/gossip"
 	"tributary/comm/credentials"
-	"tributary/internal/login"
+	"tributary/internal/core/login"
 )
 
 func (b Broker) login() login.Settings {

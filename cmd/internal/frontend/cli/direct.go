@@ -8,7 +8,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/direct"
-	"tributary/internal/login"
+	"tributary/internal/core/login"
 )
 
 // Direct holds the flags that select the transport between workers and parameter servers. Workers and servers both

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"tributary/internal/private"
+	"tributary/internal/base/private"
 )
 
 // sockets returns the two possible paths of the Unix socket on which the process with the data folder dir answers

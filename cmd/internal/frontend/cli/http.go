@@ -6,7 +6,7 @@ import (
 	"net"
 	"slices"
 
-	"tributary/internal/guard"
+	"tributary/internal/base/guard"
 )
 
 // HTTP holds the flags that control access to a command's HTTP server.

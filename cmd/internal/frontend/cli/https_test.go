@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"tributary/comm/direct"
-	"tributary/internal/guard"
+	"tributary/internal/base/guard"
 )
 
 // writePair writes a new certificate and its key to the files of h, and returns a browser that trusts only that certificate.

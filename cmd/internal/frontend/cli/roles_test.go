@@ -14,13 +14,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/credentials"
 	"tributary/comm/direct"
 	"tributary/comm/keys"
+	"tributary/internal/server/cluster"
 )
 
 // rights says what workers may do with a route's subject.

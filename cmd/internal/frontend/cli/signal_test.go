@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestObey(t *testing.T) {

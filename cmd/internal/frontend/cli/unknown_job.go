@@ -9,7 +9,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // reportWaits returns a worker's OnWait function, which also lists the cluster's jobs while the named one does not exist.

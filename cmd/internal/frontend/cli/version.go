@@ -23,7 +23,7 @@ func (versionCmd) Run(k *kong.Kong) error {
 	return err
 }
 
-// release and builtFrom are this program's version and Git commit. The Makefile and python/backend.py set them with
+// release and builtFrom are this program's version and Git commit. The Makefile and python/tools/backend.py set them with
 // -ldflags -X, because Go records no commit in a linked Git worktree or with -buildvcs=false.
 var release, builtFrom string
 

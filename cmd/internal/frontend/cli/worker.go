@@ -12,7 +12,7 @@ import (
 
 	"tributary/client"
 	"tributary/cmd/internal/local/trials"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 	"tributary/worker"
 )
 

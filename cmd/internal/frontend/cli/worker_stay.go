@@ -10,7 +10,7 @@ import (
 
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 	"tributary/worker"
 )
 

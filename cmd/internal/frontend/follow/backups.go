@@ -3,7 +3,7 @@ package follow
 import (
 	"fmt"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // backupLog remembers what has been printed about the backup replicas of a job's shards.

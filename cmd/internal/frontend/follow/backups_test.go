@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // A followed job reports each failover, repair and rollback in one line, however often it is polled.

@@ -13,10 +13,10 @@ import (
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/watch"
 	"tributary/worker"
 )
 

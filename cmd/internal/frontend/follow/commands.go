@@ -8,10 +8,10 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
-	"tributary/internal/arguments"
-	"tributary/internal/shell"
+	"tributary/internal/base/arguments"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // WorkersHint returns a message that explains how to start workers for the job rec.

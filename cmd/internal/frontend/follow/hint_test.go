@@ -9,8 +9,8 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/keys"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 func TestSitesAreNotToldToUseTheAdministratorsFile(t *testing.T) {

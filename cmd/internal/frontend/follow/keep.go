@@ -10,9 +10,9 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // ForceFlag is the flag of the commands that stop or move a running job.

@@ -3,10 +3,10 @@ package follow
 import (
 	"testing"
 
-	"tributary/cluster/restore"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/server/restore"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/protocol"
 )
 
 // A command that follows a restore at once does not report the restore's rollback as its own loss.

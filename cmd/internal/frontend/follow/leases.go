@@ -10,7 +10,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // leases has the revision of each server's lease at one moment, as a fencing token. It is nil if they are unknown.

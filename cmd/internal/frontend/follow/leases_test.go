@@ -8,10 +8,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/internal/bubble"
+	"tributary/internal/server/cluster"
+	"tributary/internal/test/bubble"
 )
 
 func TestOnlyLeasesOfLiveServersCount(t *testing.T) {

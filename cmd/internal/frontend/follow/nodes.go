@@ -13,8 +13,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // PlacedJob is a job's record with its current shard owners and coordinator, plus the placement of backup replicas.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // reportEvery is the interval between two lines about a long operation, and the time before the first one.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/internal/bubble"
-	"tributary/watch"
+	"tributary/internal/core/watch"
+	"tributary/internal/test/bubble"
 )
 
 // The timeout counts from the last progress, not from the start.

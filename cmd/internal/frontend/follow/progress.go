@@ -14,10 +14,10 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/jobflags"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/protocol"
-	"tributary/watch"
 )
 
 // Progress prints a job's progress: as one redrawn line on a terminal, and as separate lines otherwise.

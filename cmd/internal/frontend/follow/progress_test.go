@@ -5,8 +5,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // The progress line never wraps, however narrow the terminal is, and shows as many figures as fit.

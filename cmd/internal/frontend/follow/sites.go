@@ -2,9 +2,9 @@ package follow
 
 import (
 	"tributary/cmd/internal/local/rundir"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // siteWarnings returns the warnings on the final measures of a job whose sites train on their files. Other jobs get

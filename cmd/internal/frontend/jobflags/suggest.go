@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"tributary/fedopt"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // Suggestion is the command that the user has probably meant, in place of one that is valid.

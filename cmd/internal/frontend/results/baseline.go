@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/builtin/train"
 	"tributary/measure"
-	"tributary/train"
 	"tributary/worker"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
 	"tributary/worker"
 )
 

@@ -11,11 +11,11 @@ import (
 	"tributary/client"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
 	"tributary/job/plan"
 	"tributary/measure"
-	"tributary/privacy"
-	"tributary/watch"
 	"tributary/worker"
 )
 

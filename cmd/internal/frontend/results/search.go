@@ -8,11 +8,11 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/curves"
+	"tributary/internal/builtin/search"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/search"
 	"tributary/worker"
 )
 

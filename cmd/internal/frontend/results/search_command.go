@@ -9,10 +9,10 @@ import (
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/cmd/internal/local/trials"
-	"tributary/internal/arguments"
-	"tributary/internal/shell"
+	"tributary/internal/base/arguments"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 )
 
 // saveBestCommand saves the best trial's settings for a tuned command, and prints a command line that trains with them.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/search"
+	"tributary/internal/builtin/search"
 )
 
 // sayTrials prints how much of the search space the trials cover, and which of them failed and why. reasons has one entry for each row.

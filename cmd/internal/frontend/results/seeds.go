@@ -10,7 +10,7 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
 	"tributary/measure"
 )
 

@@ -10,8 +10,8 @@ import (
 	"tributary/checkpoint"
 	"tributary/client"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/table"
 	"tributary/job/plan"
-	"tributary/table"
 )
 
 // exportWithTables is [Export] for a job with embedding tables. The digest covers all of the file's data: the ids, the

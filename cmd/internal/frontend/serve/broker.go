@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/cluster/gossip"
-	"tributary/cluster/prom"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/internal/server/prom"
 )
 
 // BrokerCmd is the command `broker`, which runs a NATS broker without a parameter server.

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cluster"
-	"tributary/cluster/prom"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
-	"tributary/internal/guard"
-	"tributary/internal/private"
+	"tributary/internal/base/guard"
+	"tributary/internal/base/private"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/prom"
 )
 
 // metricsFlags holds the flags of the HTTP endpoint for Prometheus and for process supervisors.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cluster/prom"
 	"tributary/cmd/internal/frontend/cli"
+	"tributary/internal/server/prom"
 )
 
 func TestEndpoints(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // KeysCmd is the command `keys`, which manages the credentials of a cluster. Without flags it generates shared secrets.

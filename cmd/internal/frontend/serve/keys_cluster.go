@@ -16,7 +16,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // validity is a duration that may also be written in days or years, such as 90d or 2y.

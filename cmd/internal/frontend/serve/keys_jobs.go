@@ -15,8 +15,8 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/keys"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // updateCluster follows up after the brokers have received the list of revoked credentials. It clears the coordination

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/comm/keys"
-	"tributary/internal/ports"
+	"tributary/internal/test/ports"
 )
 
 func TestKeysWithoutFlags(t *testing.T) {

@@ -20,15 +20,15 @@ import (
 	"github.com/nats-io/nats.go"
 	"golang.org/x/sync/errgroup"
 
-	"tributary/cluster"
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
-	"tributary/cluster/node"
-	"tributary/cluster/prom"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/node"
+	"tributary/internal/server/prom"
 	"tributary/job"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"tributary/comm"
-	"tributary/internal/mask"
+	"tributary/internal/core/mask"
 )
 
 // SiteKeyCmd is the command `site-key`, with which a site makes its own key for jobs with secure_sum.

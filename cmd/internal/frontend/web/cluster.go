@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // Cluster gives access to the status of running jobs. Its methods are safe for concurrent use, and return within a few

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // troubled is a [fake] with the given processes, whose store may fail.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // comparison holds the two charts of the page that compares runs and groups.

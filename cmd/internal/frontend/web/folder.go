@@ -14,9 +14,9 @@ import (
 
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
 	"tributary/job/jobfile"
-	"tributary/watch"
 )
 
 // These limits apply when reading folders, whose contents are not trusted.

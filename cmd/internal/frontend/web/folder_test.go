@@ -12,7 +12,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // write creates files in a folder. Its arguments alternate between names and contents.

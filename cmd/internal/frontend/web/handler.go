@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 //go:embed page

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 	"tributary/worker"
 )
 

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // row is one entry in the list of runs.

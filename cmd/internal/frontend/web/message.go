@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // message is the update that is sent to a run's web page: the run's status and its new data.

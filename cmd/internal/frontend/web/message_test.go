@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 func TestVerdictWarnsOfANegativeR2(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 func TestPageOfNodes(t *testing.T) {

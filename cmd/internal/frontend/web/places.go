@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // place lists the IDs of the shards on one server: those whose primary it is (Owns), those whose backup it is

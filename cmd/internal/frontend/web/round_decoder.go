@@ -6,9 +6,9 @@ import (
 	"math"
 	"strconv"
 
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/privacy"
-	"tributary/watch"
 )
 
 // roundDecoder reads the metrics in the lines of a rounds file. It scans the compact JSON that our programs write, and

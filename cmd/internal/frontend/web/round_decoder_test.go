@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/privacy"
-	"tributary/watch"
 )
 
 // fullRound returns a round that has every kind of field, with a metric of the given name.

@@ -2,8 +2,8 @@ package web
 
 import (
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // These are the metrics of a round that have fields of their own.

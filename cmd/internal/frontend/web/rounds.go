@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 const (

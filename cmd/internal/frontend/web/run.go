@@ -12,10 +12,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/table"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/table"
-	"tributary/watch"
 )
 
 // run holds the known state of one run, from its local files, if any, and from querying the job while it is live. It is

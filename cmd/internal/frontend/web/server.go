@@ -22,9 +22,9 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // Server shows the runs in some folders and the jobs of a cluster. Close it with

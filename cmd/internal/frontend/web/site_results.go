@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // maxSiteRows limits the table of sites to the clients with the lowest numbers.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 var staticImport = regexp.MustCompile(`(?m)^import .* from '\./(.*)';$`)

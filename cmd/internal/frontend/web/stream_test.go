@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // fake is a cluster with one job.

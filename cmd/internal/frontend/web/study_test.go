@@ -18,9 +18,9 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/fedopt"
+	"tributary/internal/core/watch"
 	"tributary/job/jobfile"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // jobFile returns the job file that a run folder has for the given fields.
@@ -328,7 +328,7 @@ func TestFileCache(t *testing.T) {
 
 // The run folders of earlier releases appear with their fields.
 func TestFieldsOfEarlierReleases(t *testing.T) {
-	archives, _ := filepath.Glob("../../../../testdata/released/*.tar.gz")
+	archives, _ := filepath.Glob("../../../../internal/test/testdata/released/*.tar.gz")
 	found := 0
 	for _, name := range archives {
 		packed, err := os.ReadFile(name)

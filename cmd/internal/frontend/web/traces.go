@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/watch"
 )
 
 // maxMetrics limits the metrics that are read from one file of a run.

@@ -13,8 +13,8 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/comm"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // asked implements [web.Cluster] by querying jobs over a connection to the broker.

@@ -20,8 +20,8 @@ import (
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
-	"tributary/internal/guard"
-	"tributary/internal/shell"
+	"tributary/internal/base/guard"
+	"tributary/internal/base/shell"
 )
 
 // PageFlags are the flags that set the address of the web page and control access to it.

@@ -16,7 +16,7 @@ import (
 	"tributary/comm/broker"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // These name the secrets in the run's folder. They lie outside clusterDir, so --fresh keeps them, and the copies on

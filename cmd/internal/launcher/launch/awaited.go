@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // watchAwaited checks each job with on_loss: wait when the scripts have joined it, and again while a process is missing.

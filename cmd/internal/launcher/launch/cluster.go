@@ -15,7 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
@@ -25,7 +24,8 @@ import (
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
+	"tributary/internal/server/cluster"
 )
 
 // Names in the folder of `tributary run`.

@@ -11,7 +11,7 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // This file has --fresh, which deletes the command's own jobs and no others.

@@ -13,12 +13,12 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
 	"tributary/measure"
-	"tributary/protocol"
-	"tributary/watch"
 )
 
 // storedJob is a job and its state in the coordination store. A coordinator that has just started may know less.

@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // lastSaveVariable names the finished job that a script has to lead, in order to repeat its last save.

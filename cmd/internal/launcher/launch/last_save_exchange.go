@@ -14,7 +14,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/proc"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // inLastSave calls test when the leader of a finished job has begun to save. processes has the -n of each machine.

@@ -26,8 +26,8 @@ import (
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/loopback"
-	"tributary/internal/shell"
+	"tributary/internal/base/loopback"
+	"tributary/internal/base/shell"
 )
 
 // Cmd is the command `run`, which starts copies of a training script. It also starts a broker and a server, unless the

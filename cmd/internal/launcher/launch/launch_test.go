@@ -11,8 +11,8 @@ import (
 
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/protocol"
-	"tributary/watch"
+	"tributary/internal/core/protocol"
+	"tributary/internal/core/watch"
 )
 
 func TestRunRefusesMistakes(t *testing.T) {

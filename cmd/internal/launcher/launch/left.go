@@ -9,7 +9,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // This file deals with a leader whose script ends with status 0 before its job does, as after a break in its loop.

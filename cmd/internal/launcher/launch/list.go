@@ -12,14 +12,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cluster"
-	"tributary/cluster/roster"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/proc"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/roster"
 )
 
 // listed is the launcher of one machine of --machines LIST, from a handshake to the end of its broker and server. It

@@ -12,8 +12,8 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/tier"
-	"tributary/watch"
+	"tributary/internal/core/watch"
+	"tributary/internal/test/tier"
 )
 
 // files returns the paths in the job's folders on the present machines that match a pattern.

@@ -14,8 +14,8 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/wake"
-	"tributary/watch"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 )
 
 var errNoMajority = errors.New("too few brokers are left for a checkpoint; the same command on all machines resumes from the latest one")

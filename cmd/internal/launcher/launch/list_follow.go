@@ -14,9 +14,9 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // announcer prints one line for each event of a run, and remembers which machines have led.

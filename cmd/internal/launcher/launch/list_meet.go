@@ -15,7 +15,7 @@ import (
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/credentials"
 	"tributary/comm/keys"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // connectToPeers begins the exchange with the other launchers. It writes nothing but the keys.

@@ -11,7 +11,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/comm"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 const (

@@ -7,15 +7,15 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"tributary/cluster"
-	"tributary/cluster/prom"
 	"tributary/cmd/internal/frontend/web"
 	"tributary/cmd/internal/frontend/webcmd"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/launcher/recovery"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/prom"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // pageSource gives the page and the metrics of --web their data. It outlasts the machine's broker and server, so that it

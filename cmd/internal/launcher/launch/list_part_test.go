@@ -11,7 +11,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // inList calls test with a world in which the machines are down, and have --until-finished and --min-machines.

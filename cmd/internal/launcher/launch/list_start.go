@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/follow"
@@ -18,7 +17,8 @@ import (
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
 	"tributary/comm/keys"
-	"tributary/internal/runstore"
+	"tributary/internal/base/runstore"
+	"tributary/internal/server/cluster"
 )
 
 // start starts the machine's broker and server, and returns when scripts may start.

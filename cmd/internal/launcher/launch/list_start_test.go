@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestSlowPartIsNamed(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // parseMachines reads --machines.

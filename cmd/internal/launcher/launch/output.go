@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // console merges the output of processes by whole lines. It ignores errors, so a closed terminal cannot end training.

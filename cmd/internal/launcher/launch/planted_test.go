@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // plantedBugs are deliberate bugs that the first 20 schedules must find. In a bug's new text, BUG is true.

@@ -14,7 +14,7 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // Without --max-restarts, a process has defaultRestarts, and gets them back when it has trained for forgiveAfter.

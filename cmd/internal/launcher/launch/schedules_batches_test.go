@@ -11,7 +11,7 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // batches are the ways in which a cloud reclaims several machines. They check the table of losses in

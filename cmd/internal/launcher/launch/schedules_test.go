@@ -13,8 +13,8 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/tier"
-	"tributary/watch"
+	"tributary/internal/core/watch"
+	"tributary/internal/test/tier"
 )
 
 // event is something that happens to a run whose machines all work. It checks the statuses that

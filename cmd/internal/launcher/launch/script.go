@@ -21,7 +21,7 @@ import (
 
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 // command returns the program and arguments that run the script.

@@ -9,8 +9,8 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/recovery"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // servers sends the launcher's requests to the servers and coordinators of its cluster.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/bridge/attach"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 type sharesRig struct {

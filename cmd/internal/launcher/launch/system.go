@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/training"
@@ -20,6 +19,7 @@ import (
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/proc"
 	"tributary/comm/broker"
+	"tributary/internal/server/cluster"
 )
 
 // system gives a launcher what it needs from outside, apart from its folder and the clock: connections, a broker, a

@@ -15,8 +15,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/frontend/follow"
-	"tributary/internal/wake"
-	"tributary/watch"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 )
 
 const (

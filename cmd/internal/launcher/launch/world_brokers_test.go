@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/machines"
@@ -24,10 +23,11 @@ import (
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
-	"tributary/internal/runstore"
-	"tributary/internal/wake"
+	"tributary/internal/base/runstore"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/cluster"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // memoryCluster stands for the brokers of one store. Messages need one of them, and the store needs a leader.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/internal/bubble"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
+	"tributary/internal/test/bubble"
 )
 
 // world runs real launchers with real peers, servers, workers and folders in virtual time. Their connections and their

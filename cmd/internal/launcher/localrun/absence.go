@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // AbsenceFile is the name of the file in a launcher's folder that has its [Absence]. It counts only while that folder is

@@ -9,8 +9,8 @@ import (
 
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
-	"tributary/internal/shell"
-	"tributary/watch"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/watch"
 )
 
 // defaultParent holds the folders of runs that were started without --dir.

@@ -10,14 +10,14 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/node/coord"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/coord"
+	"tributary/internal/server/metrics"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // History is a job with the decisions that are known of it.

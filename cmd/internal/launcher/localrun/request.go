@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/node/coord"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/coord"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // Request asks the next start of a run to take a job back to an earlier checkpoint, or to charge the rounds that a

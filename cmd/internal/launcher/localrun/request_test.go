@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 func TestRequestIsDueUntilTheJobMoves(t *testing.T) {

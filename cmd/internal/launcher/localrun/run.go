@@ -18,7 +18,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 // Run is the folder of a run.

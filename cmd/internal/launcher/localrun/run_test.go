@@ -10,7 +10,7 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
-	"tributary/internal/loopback"
+	"tributary/internal/base/loopback"
 )
 
 func noError(t *testing.T, err error) {

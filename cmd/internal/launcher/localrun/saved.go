@@ -8,16 +8,16 @@ import (
 	"path/filepath"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/node/metrics"
-	"tributary/cluster/restore"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/metrics"
+	"tributary/internal/server/restore"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // SavedJob is a job of a run that has ended. It is restored into a store in memory, and servers that never run read its

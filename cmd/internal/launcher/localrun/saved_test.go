@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"tributary/client"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/sim/local"
-	"tributary/watch"
 )
 
 const steps = 4

@@ -5,7 +5,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // OpenOnServers returns a job whose latest checkpoint the given running servers have together. It needs no store, because

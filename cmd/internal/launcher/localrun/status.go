@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 
 	"tributary/cluster/admin"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/watch"
 )
 
 // Status describes a job of a run that has ended. Unlike [Run.Open] it also works in the local folder of one of several

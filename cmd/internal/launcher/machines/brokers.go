@@ -3,7 +3,7 @@ package machines
 import (
 	"cmp"
 
-	"tributary/internal/runstore"
+	"tributary/internal/base/runstore"
 )
 
 // The first machines of the list run the brokers, and each broker holds a replica of the store. Their number belongs to

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // Servers copy checkpoints only while the store works, so a machine that waits for the others would get none. Its launcher

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tributary/cmd/internal/launcher/localrun"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 func TestWhatAWaitingReplacementFetches(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/broker"
-	"tributary/internal/private"
-	"tributary/internal/runstore"
+	"tributary/internal/base/private"
+	"tributary/internal/base/runstore"
 )
 
 // Folder is one machine's part of a run's folder, which other machines may share.

@@ -5,11 +5,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
-	"tributary/ledger"
+	"tributary/internal/base/private"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/metrics"
 )
 
 // gather moves the jobs in one server's folder into another's, and what is left over into the folder aside.

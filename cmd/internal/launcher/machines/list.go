@@ -20,8 +20,8 @@ import (
 	"golang.org/x/text/transform"
 
 	"tributary/cmd/internal/frontend/cli"
-	"tributary/internal/dialer"
-	"tributary/watch"
+	"tributary/internal/base/dialer"
+	"tributary/internal/core/watch"
 )
 
 // List has the names or addresses of a run's machines. A machine's index in it is its place.

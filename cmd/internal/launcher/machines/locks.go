@@ -11,7 +11,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
 )
 
 // Locks keeps a second launcher of a place, and any run without a list, out of a folder.

@@ -9,7 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
 )
 
 // Met is what a launcher records of a run that it has met, until it takes part in it. Without this record, waiting

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"tributary/internal/dialer"
+	"tributary/internal/base/dialer"
 )
 
 // Network makes the connections between the launchers.

@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 
 	"tributary/checkpoint"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
+	"tributary/internal/server/metrics"
 	"tributary/job"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 func must(t *testing.T, err error) {

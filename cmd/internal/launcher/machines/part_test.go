@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // shuffledPlaces returns the places that are not away, in any order.

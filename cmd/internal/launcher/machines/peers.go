@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // Peers connects a launcher's [agreement] to the network and the clock.

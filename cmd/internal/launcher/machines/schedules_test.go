@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/internal/tier"
+	"tributary/internal/test/tier"
 )
 
 // disturb draws one event, during which some pairs of machines may be cut off from each other.

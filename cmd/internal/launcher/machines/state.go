@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // State is what a launcher tells the others about itself. Each part has one lifetime and one writer. Other packages change

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // Without the store, no server can say which checkpoints exist. So the launchers list their files in their states

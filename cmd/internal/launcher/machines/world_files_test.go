@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 // This file models what a launcher does with [Status.Fetches] and [Status.AwaitsFetches].

@@ -3,7 +3,7 @@ package machines
 import (
 	"time"
 
-	"tributary/internal/runstore"
+	"tributary/internal/base/runstore"
 )
 
 // modelStore is what the brokers of a [world] have of one store. Its rule for elections is tested against real brokers.

@@ -16,8 +16,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/wake"
-	"tributary/watch"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 )
 
 // sayAfter is how long a job stands before the console says so. Until then it may still continue from its fallback.

@@ -11,15 +11,15 @@ import (
 
 	"golang.org/x/term"
 
-	"tributary/cluster"
 	"tributary/cluster/authority"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/cluster"
+	"tributary/internal/server/metrics"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // unpackedDir is the subfolder of a run's folder into which a backup is unpacked. Once the backup is verified, this

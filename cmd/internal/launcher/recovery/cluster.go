@@ -9,9 +9,9 @@ import (
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/watch"
 )
 
 // Cluster is the store and the servers of a run.

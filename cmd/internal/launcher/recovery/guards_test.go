@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/restore"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/restore"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // restorerWith returns the Restorer of the first machine, which announces a local backup whose file cannot be read.

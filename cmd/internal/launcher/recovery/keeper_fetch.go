@@ -17,14 +17,14 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
-	"tributary/internal/private"
-	"tributary/ledger"
+	"tributary/internal/base/private"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/metrics"
 )
 
 // admissionTime is how long a launcher waits before it fetches from a run that goes on, and will usually admit it at once.

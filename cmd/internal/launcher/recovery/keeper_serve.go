@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/metrics"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // A connection for files carries a line with a [fileRequest], a line with a [fileAnswer], and then the file's bytes.

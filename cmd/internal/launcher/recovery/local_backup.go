@@ -14,12 +14,12 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
+	"tributary/internal/server/metrics"
 	"tributary/measure"
 )
 

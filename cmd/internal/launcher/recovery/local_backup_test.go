@@ -10,10 +10,10 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/layout"
-	"tributary/ledger"
 )
 
 // storeWith returns a store with one job, which has a checkpoint at step 5. No server runs.

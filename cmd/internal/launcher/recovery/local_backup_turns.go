@@ -7,7 +7,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
 )
 
 // This file decides which machines write local backups, and when.

@@ -12,9 +12,9 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
-	"tributary/internal/wake"
+	"tributary/internal/base/wake"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // Monitor tells the launchers the facts about the jobs from which they decide together to give up a launch that cannot

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/watch"
 )
 
 // Launchers that restored a private job by themselves could spend its budget in two stores.

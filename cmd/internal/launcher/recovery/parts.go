@@ -10,8 +10,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // This file asks the servers whether the files of a checkpoint still exist.

@@ -10,8 +10,8 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // haltPatience is how long a job may take to halt after a script has pushed a value that is not finite.

@@ -11,7 +11,7 @@ import (
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
 )
 
 // Requests takes jobs back to earlier checkpoints, and charges the rounds that restored private jobs have spent.

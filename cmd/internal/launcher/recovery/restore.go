@@ -10,12 +10,12 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/restore"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/restore"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // Restorer restores the jobs of a run from the latest checkpoints that the listed machines can read together. One

@@ -9,8 +9,8 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // restoreFile restores the job of --from, unless the servers can read a checkpoint of the same or a later step. before is

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // loseParts trains past the local backups, and takes away the disks that alone have a part of the later checkpoint. It

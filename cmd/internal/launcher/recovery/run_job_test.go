@@ -15,9 +15,9 @@ import (
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/cmd/internal/local/export"
+	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/jobfile"
-	"tributary/watch"
 )
 
 // fitFile is the job of a [run]. Each of its steps subtracts 1 from every parameter, so the model shows the step.

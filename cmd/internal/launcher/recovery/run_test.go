@@ -14,15 +14,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
 	"tributary/comm"
-	"tributary/internal/bubble"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/cluster"
+	"tributary/internal/test/bubble"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // run has the real parts of this package on several machines, with real servers and folders, in virtual time. Only the

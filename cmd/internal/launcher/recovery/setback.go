@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/node/metrics"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/cmd/internal/launcher/machines"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
+	"tributary/internal/server/metrics"
 )
 
 // setbackOf returns what a restore from the present machines costs a job whose latest checkpoint lacks parts. It returns

@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"tributary/checkpoint"
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
+	"tributary/internal/server/cluster"
 )
 
 // SoleStore restores the jobs of a run without a list whose store is lost, damaged, or older than the checkpoints.

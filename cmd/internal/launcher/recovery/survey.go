@@ -6,8 +6,8 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/ledger"
 	"tributary/job"
-	"tributary/ledger"
 )
 
 // survey asks the servers for their folders on behalf of a restore, and notes the latest decisions of each job.

@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/restore"
 	"tributary/cmd/internal/launcher/machines"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
+	"tributary/internal/server/restore"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/protocol"
 )
 
 // The job went back from step 30 to step 20, and trained up to step 50. Only the second server knows that.

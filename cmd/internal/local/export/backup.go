@@ -13,8 +13,8 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/internal/core/ledger"
 	"tributary/job/plan"
-	"tributary/ledger"
 )
 
 // A backup is a tar file of a job's folder on a server that has all shards. Its entries have this order:

@@ -5,9 +5,9 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/internal/core/snapshot"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/snapshot"
 )
 
 // BaseLen returns the bytes that [AddBase] reads for the given tensors. Each begins at a multiple of four bytes.

@@ -2,8 +2,8 @@ package export
 
 import (
 	"tributary/cluster/admin"
-	"tributary/internal/pieces"
-	"tributary/table"
+	"tributary/internal/base/pieces"
+	"tributary/internal/core/table"
 )
 
 // tableScan is one pass over the selected rows of a table.

@@ -13,7 +13,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 // modelWithRows writes a model file for denseFile with n rows of the table user.

@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 
 	"tributary/cluster/admin"
-	"tributary/snapshot"
+	"tributary/internal/core/snapshot"
 )
 
 // firstRank is the name of the section with the head of rank 0's state.

@@ -11,12 +11,12 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
-	"tributary/ledger"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 func tableJob(f testing.TB) *job.Record {

@@ -11,10 +11,10 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 	"tributary/job/plan"
 	"tributary/layout"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 var le = binary.LittleEndian

@@ -9,10 +9,10 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 	"tributary/job/plan"
 	"tributary/measure"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 // Source says where the initial rows of an embedding table come from: a model file, and a table in that file.

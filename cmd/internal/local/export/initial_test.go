@@ -14,8 +14,8 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
-	"tributary/snapshot"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/test/bubble"
 )
 
 // Two steps, an export with state, and two steps of a new job give the same model as four steps.

@@ -15,10 +15,10 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 	"tributary/layout"
 	"tributary/measure"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 // Options select what a model file holds.

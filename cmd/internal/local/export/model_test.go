@@ -5,9 +5,9 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/job/plan"
-	"tributary/ledger"
-	"tributary/snapshot"
 )
 
 // TestChunksAhead: the rows of a chunk that is ahead are not those of the checkpoint's step.

@@ -3,7 +3,7 @@ package export
 import (
 	"testing"
 
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
 )
 
 func TestBackupIsComparedBySlowestRank(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"tributary/cluster/admin"
+	"tributary/internal/core/snapshot"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/snapshot"
 )
 
 // paramsSection is the name of the checkpoint sections that hold the training parameters, as workers receive them.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
+	"tributary/internal/test/bubble"
 )
 
 func TestExportEqualsWhatShardsServe(t *testing.T) {

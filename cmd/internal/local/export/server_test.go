@@ -14,10 +14,10 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
-	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/server/cluster"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

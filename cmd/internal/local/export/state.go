@@ -7,10 +7,10 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
+	"tributary/internal/core/snapshot"
+	"tributary/internal/core/table"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/snapshot"
-	"tributary/table"
 )
 
 // These are the metadata keys of a file with optimizer state: the optimizer's rule, and how many updates it has made.

@@ -11,7 +11,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
-	"tributary/table"
+	"tributary/internal/core/table"
 )
 
 // A model file stores an embedding table as several tensors, whose names are the table's name plus these suffixes.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
-	"tributary/internal/bubble"
-	"tributary/ledger"
+	"tributary/internal/core/ledger"
+	"tributary/internal/test/bubble"
 )
 
 func TestExportHasRowsInOrderOfIDs(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 	"path/filepath"
 
 	"tributary/checkpoint"
+	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/ledger"
 	"tributary/measure"
 )
 

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/internal/bubble"
+	"tributary/internal/core/ledger"
+	"tributary/internal/core/privacy"
+	"tributary/internal/test/bubble"
 	"tributary/job"
-	"tributary/ledger"
-	"tributary/privacy"
 )
 
 func (j finishedJob) backup(t *testing.T) ([]byte, error) {

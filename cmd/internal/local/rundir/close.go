@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tributary/internal/private"
-	"tributary/sim/federated"
+	"tributary/internal/base/private"
+	"tributary/internal/sim/federated"
 )
 
 // runEntries has patterns for the names at the top of a run's folder.

@@ -13,8 +13,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"tributary/checkpoint"
-	"tributary/internal/private"
-	"tributary/internal/shell"
+	"tributary/internal/base/private"
+	"tributary/internal/base/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cluster/node/metrics"
-	"tributary/watch"
+	"tributary/internal/core/watch"
+	"tributary/internal/server/metrics"
 )
 
 // These are the names of the files in a run folder.

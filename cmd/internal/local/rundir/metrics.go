@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"tributary/watch"
+	"tributary/internal/core/watch"
 )
 
 // Metric is one line of the [MetricsFile].

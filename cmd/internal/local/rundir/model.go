@@ -10,9 +10,9 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
+	"tributary/internal/core/privacy"
 	"tributary/job"
 	"tributary/layout"
-	"tributary/privacy"
 	"tributary/worker"
 )
 

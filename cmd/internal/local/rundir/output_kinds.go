@@ -13,7 +13,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/export"
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // Kind is a kind of file that commands write. It recognises such a file by its content, whatever release wrote it.

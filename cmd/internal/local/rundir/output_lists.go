@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"tributary/internal/sim/federated"
 	"tributary/job"
-	"tributary/sim/federated"
 )
 
 // ReportOutputs returns the tables and plots that accompany the model of a search or of a causal graph. Their names

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/curves"
+	"tributary/internal/builtin/curves"
 	"tributary/job"
 	"tributary/layout"
 )

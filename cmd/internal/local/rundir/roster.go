@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"tributary/internal/mask"
+	"tributary/internal/core/mask"
 	"tributary/job"
 )
 

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"tributary/checkpoint"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/measure"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 // ResumeScript says how a run of tributary.simulate or tributary.run_server continues.

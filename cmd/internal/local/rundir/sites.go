@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"tributary/internal/core/watch"
 	"tributary/job"
-	"tributary/watch"
 )
 
 // SiteStatusFile holds the [SiteStatus] of a run of run_server. The script rewrites it within a second of a change.

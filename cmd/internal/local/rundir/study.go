@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"tributary/checkpoint"
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
 	"tributary/layout"
-	"tributary/privacy"
-	"tributary/sim/federated"
-	"tributary/watch"
 )
 
 // IsStudy reports whether dir is the folder of a run of tributary.simulate, tributary.run_server or tributary flower.

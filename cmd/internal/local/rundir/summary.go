@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"tributary/checkpoint"
+	"tributary/internal/core/privacy"
+	"tributary/internal/core/watch"
 	"tributary/measure"
-	"tributary/privacy"
-	"tributary/watch"
 )
 
 // Summary is the content of the [SummaryFile]: the final state, step, model digest and evaluation of a run.

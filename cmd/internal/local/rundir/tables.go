@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // formulaStart matches where a spreadsheet would start a formula: at the beginning of a cell, or after a semicolon, which separates cells

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/search"
+	"tributary/internal/builtin/search"
 )
 
 // reportPrefix begins the lines that tributary.report prints.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/search"
+	"tributary/internal/builtin/search"
 )
 
 // read returns the result of a trial with the given output. goal is "" if the user named none.

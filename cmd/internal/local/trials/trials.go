@@ -18,9 +18,9 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cmd/internal/local/proc"
-	"tributary/internal/private"
+	"tributary/internal/base/private"
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 	"tributary/worker"
 )
 

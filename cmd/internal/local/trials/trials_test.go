@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/builtin/search"
 	"tributary/job"
-	"tributary/search"
 	"tributary/worker"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // area is a part of one row. Rows and columns count from 1.

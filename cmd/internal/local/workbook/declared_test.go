@@ -12,8 +12,8 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
-	"tributary/internal/reading"
+	"tributary/internal/base/reading"
+	"tributary/internal/builtin/dataset"
 )
 
 // declaredBook describes a workbook with the columns x, gap and y, in which gap has formulas.

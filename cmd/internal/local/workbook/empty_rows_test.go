@@ -10,7 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 // Predictions have no key, so a row without values must keep its place in every format.

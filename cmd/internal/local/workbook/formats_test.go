@@ -20,8 +20,8 @@ import (
 	"github.com/xuri/excelize/v2"
 	"pgregory.net/rapid"
 
-	"tributary/dataset"
-	_ "tributary/dataset/parquet"
+	"tributary/internal/builtin/dataset"
+	_ "tributary/internal/builtin/dataset/parquet"
 )
 
 func saved(dir, name string, b []byte) string {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
-	"tributary/internal/reading"
+	"tributary/internal/base/reading"
+	"tributary/internal/builtin/dataset"
 )
 
 // sheetOf returns a workbook whose first column repeats the cells in a number format. A cell that starts with an

@@ -13,7 +13,7 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
+	"tributary/internal/builtin/dataset"
 )
 
 func init() { dataset.RegisterWorkbooks(open) }

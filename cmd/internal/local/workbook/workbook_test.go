@@ -13,8 +13,8 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"tributary/dataset"
-	"tributary/internal/reading"
+	"tributary/internal/base/reading"
+	"tributary/internal/builtin/dataset"
 )
 
 func must[T any](x T, err error) T {

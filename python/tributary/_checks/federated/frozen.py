@@ -12,7 +12,7 @@ import torch
 from ..._base.guard import guarded
 from ..._base.inner_tensors import inner_tensors
 from ...errors import Invalid
-from ...model import Named
+from ..._core.model import Named
 from ..checksums import checksum_of_whole
 
 WHOLE = 1 << 16  # A tensor of up to this many values is always read whole.

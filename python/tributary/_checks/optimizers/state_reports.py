@@ -12,7 +12,7 @@ from ..._base import launchers
 from ..._loop.devices import to_host
 from ..._loop.joined import joined
 from ..._loop.sharded import AnySite
-from ...model import real
+from ..._core.model import real
 from ..samples import Outline, outline_of, outlines_differ
 
 FIRST_STEPS = 8  # Ranks exchange samples in these steps of a job, and later in each step that is a power of 2.

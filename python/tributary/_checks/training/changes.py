@@ -15,7 +15,7 @@ from ..._base.threads import listed
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from ...errors import TributaryError
-from ...model import is_sharded
+from ..._core.model import is_sharded
 from ..samples import Samples, can_sample, differs, near, sample
 from .check import UnguardedCheck
 

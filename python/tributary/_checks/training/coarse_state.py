@@ -14,8 +14,8 @@ from ..._base.guard import guarded
 from ..._base.pipelines import has_shuffle_buffer, is_pipeline
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
-from ...ranks import dump
-from ...seeds import generators
+from ..._core.ranks import dump
+from ..._core.seeds import generators
 from ..checksums import checksum_of
 from .check import Check
 from .repeats import STREAM

@@ -6,7 +6,7 @@ from typing import Optional
 import torch
 
 from ..._base.guard import guarded
-from ...model import Named, is_sharded, own_name
+from ..._core.model import Named, is_sharded, own_name
 from ..samples import can_sample
 
 TENSORS = 8

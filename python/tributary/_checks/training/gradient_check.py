@@ -17,7 +17,7 @@ from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.scaling import calling_scaler, writes_of_unscaling
 from ..._loop.unused import register_hook
-from ...model import Named, is_sharded
+from ..._core.model import Named, is_sharded
 from .check import Check
 from .gradient_edits import Edits, Summary
 

@@ -5,7 +5,7 @@ from typing import NamedTuple, Optional
 
 import torch
 
-from ...model import local, real
+from ..._core.model import local, real
 from ..samples import sample
 
 

@@ -8,7 +8,7 @@ from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.rates import Rates
 from ..._loop.tensors import ModelTensors
-from ...seeds import Draws, generators
+from ..._core.seeds import Draws, generators
 from .check import Check, UnguardedCheck
 
 

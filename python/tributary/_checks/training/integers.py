@@ -13,7 +13,7 @@ from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.quantized import checksum, is_plain
 from ..._loop.tensors import ModelTensors
-from ...model import Named, local
+from ..._core.model import Named, local
 from ..samples import Samples
 from .check import Check
 

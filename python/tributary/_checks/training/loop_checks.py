@@ -33,7 +33,7 @@ EVENTS = [name for name in vars(Check) if not name.startswith("_")]
 
 
 class LoopChecks(Check):
-    """All checks of one loop. Only batches.py and torch.py use single checks; other modules report events."""
+    """All checks of one loop. Only batches.py and optimizer.py use single checks; other modules report events."""
 
     def __init__(
         self, member: Member, description: JobDescription, tensors: ModelTensors, notes: Notes, rates: Rates

@@ -12,7 +12,7 @@ import torch
 from torch.nn.modules.module import register_module_forward_pre_hook
 
 from ..._base.guard import guarded
-from ...worker import Worker
+from ..._worker import Worker
 from ..checksums import checksum_of_values
 
 BATCHES = 8  # Fewer could be equal by chance in a small data set.

@@ -10,7 +10,7 @@ from typing import Any, Optional
 from ..._base.guard import guarded
 from ..._loop.member import Member
 from ..._loop.notes import Notes
-from ...ranks import EVERY
+from ..._core.ranks import EVERY
 from .check import UnguardedCheck
 from .examples import digest_of_examples
 from .untrained import FROZEN, SEED_ADVICE, UNSAVED

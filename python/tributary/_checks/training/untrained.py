@@ -3,7 +3,7 @@
 from ..._loop.description import JobDescription
 from ..._loop.sharded import AnySite
 from ..._loop.siblings import siblings
-from ...model import Named, digest, own_name
+from ..._core.model import Named, digest, own_name
 from ..samples import can_sample
 
 FROZEN = "the digest of frozen layers"

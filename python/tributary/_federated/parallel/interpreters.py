@@ -14,7 +14,7 @@ from multiprocessing.connection import Pipe
 from typing import Any, Callable, Optional
 
 from ...errors import TributaryError
-from ...worker import _anonymous
+from ..._worker import _anonymous
 from .shared_file import Parcel, Reader, Writer
 
 log = logging.getLogger("tributary")

@@ -5,7 +5,7 @@ import os
 import sys
 from typing import Any, Optional
 
-from ...worker import _anonymous
+from ..._worker import _anonymous
 from ..clients import Clients
 from . import outcomes
 from .interpreters import Interpreters

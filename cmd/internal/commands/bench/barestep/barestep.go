@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 // Size holds the dimensions of a run. Server and workers must agree on it.

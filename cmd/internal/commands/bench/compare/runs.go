@@ -19,11 +19,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"gonum.org/v1/gonum/stat"
 
+	"tributary/internal/core/watch"
+	"tributary/internal/sim/federated"
+	"tributary/internal/sim/trial"
 	"tributary/job"
 	"tributary/measure"
-	"tributary/sim/federated"
-	"tributary/sim/trial"
-	"tributary/watch"
 	"tributary/worker"
 )
 

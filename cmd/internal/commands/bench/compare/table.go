@@ -9,8 +9,8 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"tributary/cmd/internal/commands/bench/stats"
-	"tributary/curves"
-	"tributary/internal/shell"
+	"tributary/internal/base/shell"
+	"tributary/internal/builtin/curves"
 	"tributary/measure"
 )
 

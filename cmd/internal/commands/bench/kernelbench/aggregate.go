@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"tributary/aggregate"
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
+	"tributary/internal/core/aggregate"
 	"tributary/optim"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 )
 
 //go:embed c/update.c

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"tributary/internal/vec"
+	"tributary/internal/base/vec"
 	"tributary/optim"
 )
 

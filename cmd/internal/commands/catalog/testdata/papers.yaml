@@ -254,7 +254,7 @@
        command: tributary up --set objective=score --set objective.hyper.distance=l1}
     - {name: LegendreTron with two blocks, source: "Lam et al., ICML 2023", takes: "PyTorch, data file",
        command: tributary up --set objective=legendretron --set objective.hyper.blocks=2}
-    - {name: VoiceGRPO, source: enkhtogtokh/voicegrpo, command: tributary run -n 1 examples/pytorch/voice_moe.py --data dataset/digits/digits.csv.gz,
+    - {name: VoiceGRPO, source: enkhtogtokh/voicegrpo, command: tributary run -n 1 examples/pytorch/voice_moe.py --data examples/data/digits.csv.gz,
        takes: your CSV file, simplified: "the examples of a batch do not attend to each other, as they do in the authors' code"}
     - {name: In-context learning, source: "Kirsch et al., arXiv:2212.04458", command: tributary run -n 1 examples/pytorch/in_context.py, takes: built-in problem,
        simplified: "built from the abstract and two replications; the variance of the projections is recalled"}

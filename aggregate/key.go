@@ -1,6 +1,0 @@
-package aggregate
-
-import "tributary/internal/rng"
-
-// Key is the type of [Step.Key]: a stream of counter-based random numbers that is the same on every shard.
-type Key = rng.Key

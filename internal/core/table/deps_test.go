@@ -1,0 +1,9 @@
+package table
+
+import (
+	"testing"
+
+	"tributary/internal/test/deptest"
+)
+
+func TestDeps(t *testing.T) { deptest.Pure(t) }

@@ -1,0 +1,1 @@
+"""`tributary.DiLoCo`, and its learners that train at their own speed."""

@@ -1,0 +1,1 @@
+"""`tributary.Optimizer` and `tributary.ZerothOrder`, and models that follow a job without training it."""
