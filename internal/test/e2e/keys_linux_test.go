@@ -95,7 +95,7 @@ func (k *keyed) trainWithTorch(t *testing.T) {
 	}
 	run := func(party string, args ...string) string {
 		cmd := exec.CommandContext(t.Context(), python, append([]string{"-c", torchScript, k.file(party)}, args...)...)
-		cmd.Env = append(environment(t), "PYTHONPATH=../python", "TRIBUTARY_WORKER="+filepath.Join(binDir, "worker"), "TRIBUTARY_DIRECT=tcp")
+		cmd.Env = append(environment(t), "PYTHONPATH=../../../python", "TRIBUTARY_WORKER="+filepath.Join(binDir, "worker"), "TRIBUTARY_DIRECT=tcp")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v:\n%s", party, err, out)

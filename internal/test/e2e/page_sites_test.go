@@ -58,7 +58,7 @@ func TestBrowserWaitingRound(t *testing.T) {
 		python = "/usr/bin/python3"
 	}
 	script := exec.Command(python, "-c", waitingStudy, dir)
-	script.Env = append(environment(t), "PYTHONPATH=../python:../python/tests",
+	script.Env = append(environment(t), "PYTHONPATH=../../../python:../../../python/tests",
 		"TRIBUTARY_PS="+filepath.Join(binDir, "ps"), "TRIBUTARY_WORKER="+filepath.Join(binDir, "worker"))
 	script.Stderr = t.Output()
 	input, err := script.StdinPipe()

@@ -33,9 +33,9 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inFolders, err := filepath.Glob("../docs/*/*.md")
-	if err != nil {
-		t.Fatal(err)
+	inFolders, err := filepath.Glob("../../../docs/*/*.md")
+	if err != nil || len(pages) == 0 || len(inFolders) == 0 {
+		t.Fatalf("found %d and %d pages: %v", len(pages), len(inFolders), err)
 	}
 	clone := builtClone(t)
 	ran := 0
