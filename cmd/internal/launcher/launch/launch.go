@@ -114,6 +114,8 @@ func (c *Cmd) complete() error {
 	case c.UntilFinished && c.Fresh:
 		return errors.New("a scheduler repeats a command with --until-finished, and --fresh would delete the job each time: " +
 			"leave out --fresh, and start over under another --job")
+	case c.Fresh && cmp.Or(os.Getenv("SLURM_RESTART_COUNT"), "0") != "0":
+		return errors.New("SLURM has requeued this command, and --fresh would delete what it has trained: submit it without --fresh to resume")
 	case c.MinMachines != 0 && c.list == nil:
 		return errors.New("--min-machines starts with a part of a list of machines, and this command has no list")
 	case c.notice() < 0:

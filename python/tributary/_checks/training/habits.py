@@ -75,7 +75,7 @@ class Habits(Check):
         elif not closing and member.kind.checks_changes:
             member.warn(
                 "job %r: this process left the loop at step %d of %d, and other processes or the next run train on: "
-                "to end the job early, call opt.stop() before break",
+                "to end the job early, call opt.stop() instead of break",
                 member.job,
                 member.due.step,
                 member.steps,
