@@ -1,19 +1,39 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"time"
 
 	"tributary/comm"
-	"tributary/comm/wire"
-	"tributary/internal/base/role"
-	"tributary/internal/core/ledger"
+	impl "tributary/internal/client"
+	"tributary/internal/core/privacy"
 	"tributary/job"
 	"tributary/job/plan"
-	"tributary/optim"
 )
+
+// Snapshot is a complete model at one version, with the parameters to evaluate and serve.
+type Snapshot struct {
+	Params     []float32
+	Step       uint64 // number of updates applied
+	Timeline   uint64
+	Submission job.SubmissionID // 0 if the plan was compiled from a record that was not submitted
+	Privacy    *privacy.Report  // nil unless the job is private
+}
+
+// Fetch reads the model of a finished or stopped job without joining it. It retries lost messages until ctx ends, and
+// waits for a job that is writing its last checkpoint. For a running job it returns ErrRunning, unless the job has
+// fragments: then it reads each chunk at its latest commit. If the job was deleted and submitted again since p was
+// compiled, the error wraps [ErrResubmitted].
+func Fetch(ctx context.Context, data, control comm.Conn, p *plan.Pipeline) (*Snapshot, error) {
+	return Reader{Data: data, Control: control}.Fetch(ctx, p)
+}
+
+// Follow reads the latest shadow model of a job (optimizer.shadow), running or not, without joining or delaying it. The
+// snapshot is of a single version, and its Step is the number of updates at the shadow's last change. have is the
+// result of an earlier call, or nil; if it is still current, Follow returns it after reading one chunk. final reports
+// whether the job has ended, so that no newer shadow will follow.
+func Follow(ctx context.Context, data, control comm.Conn, p *plan.Pipeline, have *Snapshot) (newest *Snapshot, final bool, err error) {
+	return Reader{Data: data, Control: control}.Follow(ctx, p, have)
+}
 
 // Reader reads a job's record and models without joining the job. It uses only the subjects of a worker, so it works
 // with a worker's credentials if Name is a name that they allow.
@@ -22,95 +42,33 @@ type Reader struct {
 	Name          string // the worker name to use; "" means the name in the credentials file, or else a random one
 }
 
-func (r Reader) name() string {
-	return cmp.Or(r.Name, comm.CredsOf(r.Control).WorkerName(), readerName())
+// Record asks the job's coordinator for the job's record, without the coordination store. It repeats the request until
+// ctx ends, because a job that does not exist yet sends no answer.
+func (r Reader) Record(ctx context.Context, name string) (*job.Record, error) {
+	return impl.Reader(r).Record(ctx, name)
 }
 
 // Fetch is the function [Fetch] under the reader's name.
 func (r Reader) Fetch(ctx context.Context, p *plan.Pipeline) (*Snapshot, error) {
-	return fetchPoint(ctx, r.Data, r.Control, p, optim.Eval, r.name())
+	model, err := impl.Reader(r).Fetch(ctx, p)
+	return (*Snapshot)(model), err
 }
 
-// FetchSlot is the function [FetchSlot] under the reader's name.
-func (r Reader) FetchSlot(ctx context.Context, p *plan.Pipeline, i int) (*Snapshot, error) {
-	return fetchPoint(ctx, r.Data, r.Control, p, role.Slots+optim.Point(i), r.name())
+// Follow is the function [Follow] under the reader's name.
+func (r Reader) Follow(ctx context.Context, p *plan.Pipeline, have *Snapshot) (newest *Snapshot, final bool, err error) {
+	model, final, err := impl.Reader(r).Follow(ctx, p, (*impl.Snapshot)(have))
+	return (*Snapshot)(model), final, err
 }
 
-// Record asks the job's coordinator for the job's record, without the coordination store. It repeats the request until
-// ctx ends, because a job that does not exist yet sends no answer.
-func (r Reader) Record(ctx context.Context, name string) (*job.Record, error) {
-	var rec *job.Record
-	request := wire.Header{Kind: wire.Join, Job: name, Text: ownVersions}
-	wire.RecordOnly{}.Put(&request)
-	err := r.ask(ctx, &request, func(m *wire.Message) (done bool, err error) {
-		if _, mine := wire.RecordOnlyOf(&m.Header); m.Kind != wire.Welcome || !mine || m.Code == wire.ErrBusy {
-			return false, nil
-		}
-		if err = m.Err(); err == nil {
-			rec, err = job.DecodeRecord(m.Tail)
-		}
-		return true, err
-	})
-	return rec, err
+// Lookup reads the newest rows of a running or ended job for evaluation, like [Worker.LookupEval]. It retries lost
+// messages until ctx ends.
+func (r Reader) Lookup(ctx context.Context, p *plan.Pipeline, lookups []Lookup) error {
+	return impl.Reader(r).Lookup(ctx, p, lookups)
 }
 
-// State asks the job's coordinator for its decisions, and returns the state that they produce.
-func (r Reader) State(ctx context.Context, name string) (ledger.State, error) {
-	var decisions ledger.Follower
-	request := wire.Header{Kind: wire.AskNews, Job: name, Seq: 1}
-	err := r.ask(ctx, &request, func(m *wire.Message) (bool, error) {
-		if m.Kind != wire.News {
-			return false, nil
-		}
-		decisions.NoteExists(m.Seq)
-		for range decisions.Read(m.Tail) {
-		}
-		request.Seq = decisions.N + 1
-		return len(m.Tail) == 0 && !decisions.Behind(), nil // a message without decisions has their total number
-	})
-	return decisions.State, err
-}
-
-// ask sends request to its job's coordinator at growing intervals, and passes the coordinator's messages to handle
-// until that is done. handle may change the request.
-func (r Reader) ask(ctx context.Context, request *wire.Header, handle func(*wire.Message) (done bool, err error)) error {
-	name, inbox := request.Job, make(chan *wire.Message, 16)
-	request.Worker = r.name()
-	if err := cmp.Or(comm.ValidToken(name), comm.CredsOf(r.Control).CheckWorker(name, request.Worker)); err != nil {
-		return fmt.Errorf("read a job: %w", err)
-	}
-	for _, subject := range []string{comm.WorkerSubject(name, request.Worker), comm.DecisionsSubject(name)} {
-		sub, err := r.Control.Subscribe(subject, func(_ string, m *wire.Message) {
-			select {
-			case inbox <- m:
-			default: // the request is repeated
-				m.Release()
-			}
-		})
-		if err != nil {
-			return fmt.Errorf("read job %q: %w", name, err)
-		}
-		defer sub.Unsubscribe() // fails only when the connection has ended
-	}
-	retry := time.NewTimer(0)
-	defer retry.Stop()
-	for wait := again / 4; ; {
-		select {
-		case <-retry.C:
-			if err := r.Control.Publish(comm.CoordSubject(name, request.Worker), request, nil); comm.Never(err) {
-				return fmt.Errorf("read job %q: %w", name, err)
-			}
-			retry.Reset(wait)
-			wait = min(2*wait, time.Second)
-		case m := <-inbox:
-			done, err := handle(m)
-			if m.Release(); err != nil {
-				return fmt.Errorf("read job %q: %w", name, err)
-			} else if done {
-				return nil
-			}
-		case <-ctx.Done():
-			return fmt.Errorf("the coordinator of job %q does not answer: %w", name, ctx.Err())
-		}
-	}
+// ExportTable reads all rows of one table of a finished or stopped job. It calls begin with their number, and then
+// each with batches of them, in ascending order of their ids. The slices are valid only during the call. About 1 MiB
+// per shard is in memory at a time. For a running job it returns ErrRunning.
+func (r Reader) ExportTable(ctx context.Context, p *plan.Pipeline, name string, begin func(rows int64) error, each func(ids []int64, rows []float32) error) error {
+	return impl.Reader(r).ExportTable(ctx, p, name, begin, each)
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/test/tier"
 	"tributary/job"
 	"tributary/layout"

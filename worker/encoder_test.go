@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

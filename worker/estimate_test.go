@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/research/estimate"
 	"tributary/internal/test/tier"
 	"tributary/job"

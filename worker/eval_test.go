@@ -3,7 +3,7 @@ package worker
 import (
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/protocol"
 	"tributary/job"
 	"tributary/job/plan"

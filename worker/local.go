@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"math"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/protocol"
 	"tributary/job"

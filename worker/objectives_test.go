@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/objective"
 	"tributary/optim"
 )

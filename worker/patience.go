@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // withPatience returns a context that ends after patience. In a decentralized job, whose steps and transfers may be

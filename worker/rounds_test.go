@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/protocol"
 	"tributary/job/plan"
 )

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/builtin/train"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/test/bubble"
 	"tributary/job"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 // states maps a rank, or a client in a federated job, to the vector that it keeps between steps.

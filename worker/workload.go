@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/measure"
@@ -50,17 +50,4 @@ func (t *Task) newWorkload(p *plan.Worker, buffer bufferFunc, log *slog.Logger) 
 		return newRolloutWorkload(t, p, buffer)
 	}
 	return newSupervisedWorkload(t, p, buffer)
-}
-
-// Contributions returns a function that computes the contribution of a rank into the vectors that buffer returns.
-// The function is not safe for concurrent use.
-func (t *Task) Contributions(p *plan.Worker, buffer func(rank int, role optim.Role) []float32) (func(*client.Work, int) client.Contribution, error) {
-	w, err := t.newWorkload(p, buffer, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, err
-	}
-	return func(work *client.Work, rank int) client.Contribution {
-		con, _ := w.Contribute(context.Background(), work, rank) // The signature has no place for the error.
-		return con
-	}, nil
 }

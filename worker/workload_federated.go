@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/fedopt"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/job/plan"
 	"tributary/measure"

@@ -3,8 +3,8 @@ package worker
 import (
 	"context"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job/plan"
 	"tributary/world"
 )

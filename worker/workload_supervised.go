@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/research/estimate"
 	"tributary/job/plan"
 	"tributary/objective"

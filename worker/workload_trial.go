@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
 	"tributary/internal/builtin/dataset"
 	"tributary/internal/builtin/search"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/protocol"
 	"tributary/job"

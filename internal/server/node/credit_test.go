@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/client"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/server/cluster"
 	"tributary/job"
 	"tributary/job/plan"

@@ -17,12 +17,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/server/cluster"
 	"tributary/job"
 	"tributary/layout"

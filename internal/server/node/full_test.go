@@ -11,9 +11,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/server/cluster"
 	"tributary/job"

@@ -7,10 +7,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm/broker"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/layout"

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/test/bubble"
 	"tributary/job"

@@ -12,11 +12,11 @@ import (
 
 	"github.com/nats-io/nats.go/micro"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"

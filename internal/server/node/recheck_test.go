@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/watch"
 	"tributary/internal/server/store"

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/watch"
 	"tributary/internal/server/metrics"

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/internal/test/bubble"
 	"tributary/job"

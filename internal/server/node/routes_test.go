@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/protocol"
 	"tributary/internal/core/snapshot"

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/server/metrics"
 	"tributary/job/plan"

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
+	"tributary/internal/client"
 	"tributary/internal/test/tier"
 )
 

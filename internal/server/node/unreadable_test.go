@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 )
 

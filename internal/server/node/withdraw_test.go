@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/comm/broker"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/server/node"
 	"tributary/job"

@@ -6,9 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/round"
 	"tributary/job"

@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	store "tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/server/cluster"
 	"tributary/internal/test/bubble"
 	"tributary/internal/test/tier"

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/role"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

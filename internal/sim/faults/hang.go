@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // stepTimeout is timeouts.step in the plans whose applications hang.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/peers"
 	"tributary/internal/core/protocol"
 )

@@ -1,8 +1,8 @@
 package faults
 
 import (
-	"tributary/client"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math"
 	"sync/atomic"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/shard"

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/fedopt"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/round"
 	"tributary/job"

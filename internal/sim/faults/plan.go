@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/round"
 	"tributary/job"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

@@ -3,8 +3,8 @@ package faults
 import (
 	"cmp"
 
-	"tributary/client"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/shard"

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/round"
 	"tributary/internal/server/coord"

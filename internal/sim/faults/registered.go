@@ -3,7 +3,7 @@ package faults
 import (
 	"fmt"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/round"
 	"tributary/job"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/job"
 	"tributary/shard"

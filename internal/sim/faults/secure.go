@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/mask"

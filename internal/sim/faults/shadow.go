@@ -3,7 +3,7 @@ package faults
 import (
 	"slices"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/optim"
 )

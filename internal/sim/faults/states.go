@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/internal/base/pieces"
+	"tributary/internal/client"
 	"tributary/internal/core/snapshot"
 	"tributary/layout"
 )

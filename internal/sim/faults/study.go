@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/round"
 	"tributary/internal/server/coord"

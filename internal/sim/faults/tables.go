@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"tributary/client"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/protocol"
 	"tributary/job"

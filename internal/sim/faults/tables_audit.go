@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/role"
 	"tributary/internal/base/vec"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/round"

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/round"

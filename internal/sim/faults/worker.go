@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/peers"
 	"tributary/optim"
 )

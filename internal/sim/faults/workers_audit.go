@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/round"
 	"tributary/layout"
 	"tributary/optim"

@@ -16,9 +16,9 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/comm"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/jobfile"

@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/test/tier"
 	"tributary/job"
 	"tributary/layout"

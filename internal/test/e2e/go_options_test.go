@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/gossip"
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/direct"
 	"tributary/comm/keys"
+	"tributary/internal/client"
 	"tributary/internal/core/aggregate"
 	"tributary/internal/core/privacy"
 	"tributary/internal/research/estimate"

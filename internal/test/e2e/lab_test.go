@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/server/cluster"
 	"tributary/job"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"tributary/client"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/test/tier"
 	"tributary/job/jobfile"

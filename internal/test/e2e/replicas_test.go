@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/comm"
 	"tributary/comm/direct"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/watch"
 	"tributary/internal/server/cluster"

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/admin"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 )
 

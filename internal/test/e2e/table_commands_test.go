@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/internal/core/table"
 	"tributary/internal/core/watch"
 	"tributary/internal/test/tier"

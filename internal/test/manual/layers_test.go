@@ -28,7 +28,7 @@ var parts = []part{
 	{"rules", "optim fedopt internal/core/aggregate internal/core/mask internal/core/privacy", "ground"},
 	{"system", "comm checkpoint shard cluster/authority cluster/gossip internal/core internal/server", "ground rules"},
 	{"workloads", "tape objective world internal/builtin internal/research", "ground rules"},
-	{"jobs", "job client worker cluster/admin internal/server/cluster", "ground rules system workloads"},
+	{"jobs", "job client worker cluster/admin internal/client internal/server/cluster", "ground rules system workloads"},
 	{"tools", "sim internal/sim internal/builtin/curves", "ground rules system workloads jobs"},
 	{"local", "cmd/internal/local", libraries},
 	{"bridge", "cmd/internal/bridge", libraries + " local"},

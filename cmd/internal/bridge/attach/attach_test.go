@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // The Python package and this program are changed together.

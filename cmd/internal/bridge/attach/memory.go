@@ -7,9 +7,9 @@ import (
 	"os"
 	"unsafe"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/base/packed"
+	"tributary/internal/client"
 )
 
 // Memory is the memory that this process shares with its parent, in numbered regions. Any goroutine may use region 0,

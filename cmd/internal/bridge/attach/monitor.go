@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/watchdog"
+	"tributary/internal/client"
 	"tributary/job"
 )
 

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/watch"
 	"tributary/job"
 	"tributary/job/plan"

@@ -3,9 +3,9 @@ package federation
 import (
 	"context"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/fedopt"
+	"tributary/internal/client"
 	"tributary/measure"
 	"tributary/worker"
 )

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"tributary/client"
+	public "tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
+	"tributary/internal/client"
 	"tributary/job/plan"
 	"tributary/measure"
 	"tributary/worker"
@@ -79,5 +80,5 @@ func (p *parent) trainNodes(ctx context.Context, q *nodesRequest) error {
 		}
 		return values
 	}
-	return worker.ServeNodes(ctx, w, joined, &nodeSite{parent: p, worker: w}, evaluate, p.Logger)
+	return worker.ServeNodes(ctx, (*public.Worker)(w), joined, &nodeSite{parent: p, worker: w}, evaluate, p.Logger)
 }

@@ -9,10 +9,10 @@ import (
 	"maps"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/sitelink"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/worker"

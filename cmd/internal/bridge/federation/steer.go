@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/round"
 	"tributary/internal/core/watch"
 	"tributary/internal/sim/federated"

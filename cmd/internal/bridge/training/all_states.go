@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 )
 
 type statesRequest struct {

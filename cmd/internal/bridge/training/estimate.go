@@ -5,10 +5,10 @@ import (
 	"iter"
 	"slices"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
 	"tributary/internal/base/seeded"
+	"tributary/internal/client"
 	"tributary/internal/research/estimate"
 )
 

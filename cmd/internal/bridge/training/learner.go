@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/job"
 )

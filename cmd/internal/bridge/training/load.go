@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/job"
 )
 

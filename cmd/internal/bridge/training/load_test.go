@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/internal/test/bubble"
 	"tributary/job"
 )

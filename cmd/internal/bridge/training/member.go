@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"unsafe"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/internal/base/packed"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"

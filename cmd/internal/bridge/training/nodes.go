@@ -3,8 +3,8 @@ package training
 import (
 	"context"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/job"
 )
 

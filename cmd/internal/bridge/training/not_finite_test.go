@@ -5,10 +5,10 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
 	"tributary/internal/base/packed"
+	"tributary/internal/client"
 	"tributary/job"
 )
 

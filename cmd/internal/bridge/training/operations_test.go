@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 )
 
 // The protocol's page describes every operation.

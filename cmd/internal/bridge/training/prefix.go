@@ -3,7 +3,7 @@ package training
 import (
 	"context"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // prefixLen returns the chunk length if the parent may push the start of an unfinished gradient, and otherwise 0.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/protocol"
 )
 

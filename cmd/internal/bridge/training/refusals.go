@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"

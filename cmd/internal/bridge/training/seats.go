@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"tributary/client"
 	"tributary/internal/base/packed"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/optim"

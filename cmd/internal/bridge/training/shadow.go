@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 )

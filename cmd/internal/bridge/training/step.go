@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 
-	"tributary/client"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/internal/base/packed"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

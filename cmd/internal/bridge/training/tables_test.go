@@ -10,9 +10,9 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
+	"tributary/internal/client"
 	"tributary/job"
 )
 

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/internal/base/rng"
+	"tributary/internal/client"
 	"tributary/worker"
 )
 

@@ -8,12 +8,12 @@ import (
 	"strconv"
 	"strings"
 
-	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/internal/base/shell"
+	"tributary/internal/client"
 	"tributary/job/plan"
 )
 

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/frontend/cli"
@@ -20,6 +19,7 @@ import (
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/protocol"
 	"tributary/internal/core/watch"

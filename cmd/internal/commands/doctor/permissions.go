@@ -9,11 +9,11 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 )
 

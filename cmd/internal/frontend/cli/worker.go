@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/local/trials"
 	"tributary/internal/builtin/dataset"
+	"tributary/internal/client"
 	"tributary/worker"
 )
 

@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/worker"
 )

@@ -4,10 +4,10 @@ import (
 	"context"
 	"io"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/local/export"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/client"
 	"tributary/worker"
 )
 

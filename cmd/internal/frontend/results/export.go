@@ -9,10 +9,10 @@ import (
 	"runtime/debug"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/objective"

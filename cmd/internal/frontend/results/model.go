@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
 	"tributary/cmd/internal/frontend/cli"
 	"tributary/cmd/internal/local/rundir"
 	"tributary/internal/builtin/curves"
+	"tributary/internal/client"
 	"tributary/internal/core/privacy"
 	"tributary/internal/core/watch"
 	"tributary/job/plan"

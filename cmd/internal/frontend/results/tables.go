@@ -8,8 +8,8 @@ import (
 	"io"
 
 	"tributary/checkpoint"
-	"tributary/client"
 	"tributary/cmd/internal/local/rundir"
+	"tributary/internal/client"
 	"tributary/internal/core/table"
 	"tributary/job/plan"
 )

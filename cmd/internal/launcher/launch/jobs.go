@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/frontend/follow"
 	"tributary/cmd/internal/frontend/jobflags"
 	"tributary/cmd/internal/launcher/localrun"
 	"tributary/internal/base/shell"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/protocol"
 	"tributary/internal/core/watch"

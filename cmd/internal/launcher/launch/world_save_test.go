@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/comm"
+	"tributary/internal/client"
 )
 
 // lastSaves describes and counts what the leaders of a [world] do after the last step.

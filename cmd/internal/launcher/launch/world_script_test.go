@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/bridge/attach"
 	"tributary/cmd/internal/bridge/training"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/job"
 	"tributary/job/jobfile"
 )

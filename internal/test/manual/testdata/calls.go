@@ -20,5 +20,8 @@ var _ = []any{
 	(*client.Worker).SaveState, (*client.Worker).LoadState, (*client.Worker).LoadStateBody, (*client.Worker).EvalParams,
 	(*client.Worker).Reference, client.Follow, (*client.Worker).LookupEval, (*client.Worker).Flush,
 	(*client.Worker).RunRounds, client.Reader.Subscribe, client.Rows{}, client.Fetch, client.ErrNotMine, &client.Rewound{},
+	client.Reader.ExportTable, client.NewRows, (*client.Rows).Add, (*client.Rows).Gradient, client.Contribution{}.Runs,
+	(*client.Subscription).Update, (*client.Worker).Buffer, (*client.Worker).Learn, client.ErrStepTimeout,
+	client.Work{}.Prev, client.Work{}.Phase, client.Streams{}, client.NodeStep{},
 	job.Spec{Aggregate: job.Aggregate{}},
 }

@@ -12,7 +12,7 @@ from ..._loop.member import Member
 from ..._loop.scaling import calling_scaler
 from .check import Check, Push
 
-MOST_DROPPED = 50  # gradients in a row; client/dropped.go has the same limit for `on_bad: null`
+MOST_DROPPED = 50  # gradients in a row; internal/client/dropped.go has the same limit for `on_bad: null`
 
 
 class Overflows(Check):

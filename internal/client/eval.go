@@ -90,12 +90,7 @@ func (p *pulls) handleEvalRefusal(m *wire.Message) {
 	}
 }
 
-// EvalParams returns the parameters to evaluate and serve at work's version. For most rules these are work.Params; for
-// the others it fetches them from the shards.
-//
-// The error is wire.ErrGone if the shards no longer hold the version, or if the job was rolled back, which the next
-// Pull reports. Shards do hold the version if the caller has not yet pushed for work.Step, the job evaluates at
-// work.Version (`eval.every`), and the version is not older than the checkpoint from which the job resumed.
+// EvalParams implements [tributary/client.Worker.EvalParams].
 func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) {
 	plan := w.Plan()
 	if plan.Rule.Eval == "" {
@@ -108,10 +103,7 @@ func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) 
 	return w.point(ctx, optim.Eval, v)
 }
 
-// Reference fetches the optimizer state tensor that the rule sends to workers with the parameters
-// ([optim.Spec.Beside]), at work's version: a reference or target model (optimizer.shadow), or state that federated
-// clients need. It returns nil if the rule has none. A shadow model is cached until it changes, and must not be
-// modified. The errors are the same as for [Worker.EvalParams].
+// Reference implements [tributary/client.Worker.Reference].
 func (w *Worker) Reference(ctx context.Context, work *Work) ([]float32, error) {
 	rule := w.Plan().Rule
 	switch {

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/optim"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 	"tributary/internal/core/ledger"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 func TestWarningNamesTheProcessOfADroppedRank(t *testing.T) {

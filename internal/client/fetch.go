@@ -20,29 +20,25 @@ import (
 	"tributary/optim"
 )
 
-// Snapshot is a complete model at one version, with the parameters to evaluate and serve.
+// Snapshot has the fields of [tributary/client.Snapshot], which explains them.
 type Snapshot struct {
 	Params     []float32
-	Step       uint64 // number of updates applied
+	Step       uint64
 	Timeline   uint64
-	Submission job.SubmissionID // 0 if the plan was compiled from a record that was not submitted
-	Privacy    *privacy.Report  // nil unless the job is private
+	Submission job.SubmissionID
+	Privacy    *privacy.Report
 }
 
 // ErrRunning is returned by [Fetch] for a job that has not finished or stopped, because its parameters would change
 // during the read.
 var ErrRunning = errors.New("the job is running")
 
-// Fetch reads the model of a finished or stopped job without joining it. It retries lost messages until ctx ends, and
-// waits for a job that is writing its last checkpoint. For a running job it returns ErrRunning, unless the job has
-// fragments: then it reads each chunk at its latest commit. If the job was deleted and submitted again since p was
-// compiled, the error wraps [ErrResubmitted].
+// Fetch implements [tributary/client.Fetch].
 func Fetch(ctx context.Context, data, control comm.Conn, p *plan.Pipeline) (*Snapshot, error) {
 	return Reader{Data: data, Control: control}.Fetch(ctx, p)
 }
 
-// Fetch reads the job's model like the function [Fetch], but under the worker's name, because a broker may not allow
-// the worker to use another name.
+// Fetch implements [tributary/client.Worker.Fetch].
 func (w *Worker) Fetch(ctx context.Context, p *plan.Pipeline) (*Snapshot, error) {
 	return w.fetchInto(ctx, p, packed.Vector{})
 }

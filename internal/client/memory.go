@@ -103,9 +103,7 @@ func (m *memory) close() {
 	}
 }
 
-// Buffer returns memory for rank's tensor of the given role, such as its gradient, in the step that Pull last returned.
-// Servers on this host read it without a copy. The caller owns it until Push or the next Pull, so call Buffer again at
-// every step. The memory is not zeroed: it may hold the values of an earlier step.
+// Buffer implements [tributary/client.Worker.Buffer].
 func (w *Worker) Buffer(rank int, role optim.Role) Buffer {
 	x := w.BufferIn(nil, rank, role)
 	return Buffer{x.Float32s(), x.FD}

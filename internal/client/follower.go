@@ -12,14 +12,14 @@ import (
 	"tributary/measure"
 )
 
-// Published is one complete version of the parameters of a job with publish.
+// Published has the fields of [tributary/client.Published], which explains them.
 type Published struct {
-	Params   []uint16 // bfloat16; valid until the next update begins
-	Step     uint64   // number of updates applied; it may decrease after a rollback
+	Params   []uint16
+	Step     uint64
 	Timeline uint64
-	Bytes    int  // payload bytes received since the previous complete version
-	Changed  bool // It is the first version, or differs from the previous one.
-	Ended    bool // The job has finished or stopped at this version.
+	Bytes    int
+	Changed  bool
+	Ended    bool
 }
 
 // SlowLinkError ends an update in which the job has produced deltas faster than they arrived. The next update continues

@@ -9,8 +9,7 @@ import (
 	"tributary/internal/core/peers"
 )
 
-// RunRounds runs all rounds of step, which must have the nodes of work, and exchanges their messages with the other
-// workers of a decentralized job. After [ErrNotMine] the caller should drop the work and call [Worker.Pull].
+// RunRounds implements [tributary/client.Worker.RunRounds].
 func (w *Worker) RunRounds(ctx context.Context, work *Work, step *peers.Step) error {
 	for !step.Done() {
 		round, sent := step.Round(), step.Messages()

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 func TestReaderNeedsNoStore(t *testing.T) {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"testing"
 
-	"tributary/client"
 	"tributary/comm"
 	"tributary/comm/credentials"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 // siteConn is a connection that was dialled with a worker's credentials file.

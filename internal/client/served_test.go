@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm"
+	"tributary/internal/client"
 	"tributary/internal/test/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"

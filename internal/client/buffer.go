@@ -8,14 +8,10 @@ import (
 	"tributary/optim"
 )
 
-// Buffer is memory for one tensor of a contribution. Servers on the worker's host read it without a copy. For remote
-// servers it behaves like ordinary memory.
+// Buffer has the fields of [tributary/client.Buffer], which explains them.
 type Buffer struct {
-	// Data has one element per model parameter. It holds zeros or stale values from an earlier step.
 	Data []float32
-	// FD is the descriptor of the file that backs Data from offset 0, or −1 if there is none. Another process may map
-	// and write the file. The worker owns the descriptor until Close.
-	FD int
+	FD   int
 }
 
 // Buffer returns memory for rank's tensor of the given role, such as its gradient, in the step that Take last returned.

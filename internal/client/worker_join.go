@@ -18,32 +18,25 @@ import (
 	"tributary/job/plan"
 )
 
-// Options say which job to join and how.
+// Options has the fields of [tributary/client.Options], which explains those for users.
 type Options struct {
-	// Conn is the connection to the job's broker that carries tensors. Control carries heartbeats and decisions, which
-	// must not queue behind a gradient; nil means Conn, which is enough on a fast network. The caller closes both.
 	Conn, Control comm.Conn
+	Job           string
+	Worker        string
+	Replace       bool
+	Logger        *slog.Logger
+	Submission    job.SubmissionID
+	Open          func(record []byte) (*plan.Worker, error)
+	OnWait        func(text string)
+	OnWarning     func(text string)
+	JoinTimeout   time.Duration
+	SiteKeys      *SiteKeys
+	StepTimeout   *time.Duration
+	OnStall       func(Stall)
 
-	Job     string
-	Worker  string // unique name; letters, digits, - and _; default: the name in Conn's credentials file
-	Replace bool   // take the name over from a live process
-	Logger  *slog.Logger
-	// Submission is [job.Record.SubmissionID] of the job, if the caller has read its record; 0 joins the job that has the name.
-	Submission job.SubmissionID
-	// Open makes the plan from the job's record; nil means plan.Open. It is
-	// called once, before Join returns.
-	Open func(record []byte) (*plan.Worker, error)
-	// OnWait is called with a description of what blocks the worker, after about a second of waiting and then every few
-	// seconds. If it is nil, the description is logged.
-	OnWait func(text string)
 	// JobExists says that the job was submitted, so a coordinator that does not answer yet is starting. The worker then
 	// does not report the wait for the job's start during its first five seconds.
 	JobExists bool
-	// OnWarning is called for a likely mistake in the application, such as ranks that read the same data. It must not
-	// block or call the worker. If it is nil, the warning is logged.
-	OnWarning func(text string)
-	// JoinTimeout limits how long Join waits for the job to exist and admit this worker. 0 means one minute.
-	JoinTimeout time.Duration
 	// Mapped declares that another process maps the worker's memory; see [Worker.Parts] and [Buffer]. On Linux the
 	// memory can always be mapped.
 	Mapped bool
@@ -52,15 +45,8 @@ type Options struct {
 	Packed bool
 	// Trace, if set, records when this worker sends, receives and handles tensors.
 	Trace *trace.Log
-	// SiteKeys are required for a job with secure_sum, and make the worker refuse any other job.
-	SiteKeys *SiteKeys
-	// StepTimeout, if set, replaces the job's timeouts.step for this worker. The default is the environment variable
-	// TRIBUTARY_STEP_TIMEOUT.
-	StepTimeout *time.Duration
-	// OnStall is called when the application holds a step for unusually long, and when it has timed out. If it is nil,
-	// a timeout is logged. WaitsElsewhere, if set, reports whether the application is waiting for other processes
-	// outside of this worker's methods, so that the time does not count. Neither may block or call the worker.
-	OnStall        func(Stall)
+	// WaitsElsewhere, if set, reports whether the application is waiting for other processes outside of this worker's
+	// methods, so that the time does not count as a stall. It must not block or call the worker.
 	WaitsElsewhere func() bool
 }
 
@@ -76,9 +62,7 @@ func (e *Ended) Error() string { return e.err.Error() }
 // Unwrap returns an error that matches [ErrDone] or [ErrStopped].
 func (e *Ended) Unwrap() error { return e.err }
 
-// Join registers a worker with a job. It returns once the coordinator has admitted the worker; ranks may be assigned
-// later. After a timeout, the error says what Join was waiting for. If the job has ended, either Join fails with
-// [*Ended], or the worker's next call reports the end.
+// Join implements [tributary/client.Join]. If it learns that the job has ended, its error wraps [*Ended].
 func Join(ctx context.Context, o Options) (*Worker, error) {
 	if o.Worker == "" {
 		o.Worker = comm.CredsOf(o.Conn).WorkerName()
@@ -170,9 +154,7 @@ func (w *Worker) untilMember(ctx context.Context) error {
 	return errors.Join(err, werr)
 }
 
-// Close leaves the job and waits for the worker's goroutines to end. Repeated calls return the same error. The
-// connections stay open. Close unmaps the parameters that Pull returned and all buffers, so reading them afterwards
-// crashes the process.
+// Close implements [tributary/client.Worker.Close].
 func (w *Worker) Close() error {
 	w.once.Do(func() { close(w.quit) })
 	<-w.ended

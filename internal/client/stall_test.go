@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 // The sleeps of these tests are in virtual time.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 func TestSuccessorContinuesWithTheRanksState(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 	"tributary/measure"
 )
 

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 
-	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/internal/base/role"
 	"tributary/job/plan"
 	"tributary/optim"
 )
 
-// Errors of [Follow].
+// Errors of [Reader.Follow].
 var (
 	// ErrNoShadow means that the job has no shadow model, the only model that can be read consistently while it runs.
 	ErrNoShadow = errors.New("it has no shadow: make the job with optimizer.shadow, such as {reference: true, rate: 1, every: 100}")
@@ -20,15 +19,7 @@ var (
 	ErrTooFast = errors.New("its shadow moves faster than it can be read: make the job with a larger optimizer.shadow.every")
 )
 
-// Follow reads the latest shadow model of a job (optimizer.shadow), running or not, without joining or delaying it. The
-// snapshot is of a single version, and its Step is the number of updates at the shadow's last change. have is the
-// result of an earlier call, or nil; if it is still current, Follow returns it after reading one chunk. final reports
-// whether the job has ended, so that no newer shadow will follow.
-func Follow(ctx context.Context, data, control comm.Conn, p *plan.Pipeline, have *Snapshot) (newest *Snapshot, final bool, err error) {
-	return Reader{Data: data, Control: control}.Follow(ctx, p, have)
-}
-
-// Follow is the function [Follow] under the reader's name.
+// Follow implements [tributary/client.Reader.Follow].
 func (r Reader) Follow(ctx context.Context, p *plan.Pipeline, have *Snapshot) (newest *Snapshot, final bool, err error) {
 	shadow := p.Rule.Spec().Shadow
 	if shadow == nil {

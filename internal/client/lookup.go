@@ -13,21 +13,15 @@ import (
 	"tributary/optim"
 )
 
-// Lookup names rows of one embedding table, and receives them.
-type Lookup struct {
+// Lookup is identical to [tributary/client.Lookup], which explains it.
+type Lookup = struct {
 	Table string
-	IDs   []int64 // in any order; repeats are allowed
-	// Rows receives one row for each id. Its memory is reused if it has the capacity.
-	Rows []float32
-	// Found receives, in a lookup for evaluation, whether each id has a row.
+	IDs   []int64
+	Rows  []float32
 	Found []bool
 }
 
-// Lookup reads rows for training, at the version of work. An id without a row reads as its initial row. Call Lookup
-// before the last Push of the work.
-//
-// An error that wraps ErrNotMine means that the work was abandoned, because its ranks moved or the job was rolled back
-// or has ended. The rows are then zeros, Push refuses the work, and the caller should continue with Pull.
+// Lookup implements [tributary/client.Worker.Lookup].
 func (w *Worker) Lookup(ctx context.Context, work *Work, lookups []Lookup) error {
 	if work == nil {
 		return errors.New("a lookup for training needs the work that Pull returned; use LookupEval to evaluate")
@@ -35,8 +29,7 @@ func (w *Worker) Lookup(ctx context.Context, work *Work, lookups []Lookup) error
 	return w.lookup(ctx, work, lookups)
 }
 
-// LookupEval reads the newest rows for evaluation, while the job runs or after it has ended. An id without a row reads
-// as zeros.
+// LookupEval implements [tributary/client.Worker.LookupEval].
 func (w *Worker) LookupEval(ctx context.Context, lookups []Lookup) error {
 	return w.lookup(ctx, nil, lookups)
 }

@@ -26,7 +26,7 @@ type SiteKeys struct {
 	Roster []string // the lines of the site's copy of the roster
 }
 
-// ReadSiteKeys reads a site's key file and its copy of the roster.
+// ReadSiteKeys implements [tributary/client.ReadSiteKeys].
 func ReadSiteKeys(keyFile, rosterFile string) (*SiteKeys, error) {
 	if keyFile == "" || rosterFile == "" {
 		return nil, errors.New("secure_sum needs both the site's key and the roster: name the two files")

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // Chunks of this size are prepared on other goroutines.

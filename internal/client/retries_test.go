@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/client"
+	"tributary/internal/client"
 )
 
 // twoSites registers two clients, and returns them in their second round, in which the first has pushed. It also returns

@@ -14,61 +14,38 @@ import (
 	"tributary/optim"
 )
 
-// Contribution is the gradient of one rank at one step.
+// Contribution has the fields of [tributary/client.Contribution], which explains those for users.
 type Contribution struct {
-	Rank    int
-	Step    uint64
-	Version uint64 // the version of the parameters that it was computed on
-	Grad    []float32
-	Extra   map[optim.Role][]float32 // further roles the rule asks for
-	// Runs, if not nil, makes the contribution row-sparse. It lists parameter ranges that are ascending and do not
-	// touch. Only those ranges of Grad count; other parameters keep their value and state unless another rank lists
-	// them. The rule must support sparse gradients ([optim.Spec.Runs]).
-	Runs []layout.Range
-	// Embeddings holds the gradients of rows in the job's embedding tables. Push copies them. Grad may be nil if
-	// the model has nothing but tables.
+	Rank       int
+	Step       uint64
+	Version    uint64
+	Grad       []float32
+	Extra      map[optim.Role][]float32
+	Runs       []layout.Range
 	Embeddings []EmbeddingGrad
-	// Weights, in a job with the encoding seeds, are the coefficients that express the gradient as a sum of the vectors
-	// that [plan.Worker.Vectors] returns for the rank and step. Grad may then be nil.
-	Weights  []float32
-	Examples float64 // weight; 0 counts as 1
-	Loss     float64
-	// LocalSteps is the number of local steps that a federated client took in the round, for rules that weight by it
-	// (fednova).
+	Weights    []float32
+	Examples   float64
+	Loss       float64
 	LocalSteps uint64
-	Null       bool // an explicit contribution of weight zero
+	Null       bool
+	Unused     []int
+	Rates      []float64
+	Overrides  []optim.Override
+	State      []byte
+	StateBody  []byte
+	Free       func(err error)
+
 	// Metrics describe a registered client's training. The coordinator averages those that [measure.Answer.Trim] keeps.
 	// With Null they may hold one name, the reason why the client has no update.
 	Metrics map[string]float64
 	Lists   map[string][]float64 // further metrics, which are summed
 	// RowShapes describes the lists that are tables, as in [measure.Answer].
 	RowShapes map[string][]int
-	// Unused lists the tensors, by index in the layout, for which the rank has no gradient. Their
-	// numbers in Grad must be 0. A tensor that is unused in all contributions to a step keeps its
-	// values and its optimizer state. Only for rules with one push per update.
-	Unused []int
-	// Rates, unless empty, are the learning rates of the default parameter group and of the job's groups. The rates of
-	// the lowest rank that contributes to a step override the job's schedule for that step. A federated round uses rates
-	// only if all clients that it counts have sent the same ones.
-	Rates []float64
-	// Overrides replace the weight decay or momentum of parameter groups for this step. As with Rates, those of the
-	// lowest contributing rank count.
-	Overrides []optim.Override
-	// State is the rank's opaque application state after this step, to be stored in the next checkpoint. StateBody is
-	// an optional second part, for bulk data that readers of State need not download. Only the job's memory_budget limits
-	// their lengths. Like the gradient they are not copied, and must not change until they may be reused. A part that
-	// has not changed since the previous step is not sent again.
-	State     []byte
-	StateBody []byte
 	// Result and Shares save traffic in the second phase of the rule external, if [Work] asks for them, and never change
 	// the job's result. Result says that Grad holds the new parameters that this worker has computed, even with Null.
 	// Shares are its copies of other ranks' StateBody.
 	Result bool
 	Shares [][]byte
-	// Free, if set, is called once when the caller may reuse the slices. err is nil if the contribution was applied,
-	// and otherwise says why it was discarded. Free runs on the worker's goroutine, so it must not block or call the
-	// worker.
-	Free func(err error)
 	// Packed replaces Grad if it is a packed vector, which only [Worker.BufferIn] returns.
 	Packed packed.Vector
 }

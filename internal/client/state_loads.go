@@ -230,13 +230,12 @@ func (c *core) describeTransfer(verb string, rank int, done, total uint64) strin
 	return fmt.Sprintf("%s the state of %s: %s", verb, c.led.Round.Who(rank), measure.FormatProgress(int64(done), int64(total)))
 }
 
-// LoadState fetches the state that was saved for rank before step, without its body. Call it with Work.Step for the
-// ranks in Work.Gained. The caller owns the result. At step 0 there is no state, and the error is wire.ErrGone.
+// LoadState implements [tributary/client.Worker.LoadState].
 func (w *Worker) LoadState(ctx context.Context, rank int, step uint64) ([]byte, error) {
 	return w.loadState(ctx, stateKey{rank, step, wire.StateHead})
 }
 
-// LoadStateBody is like [Worker.LoadState], but fetches the [Contribution.StateBody], which may be empty.
+// LoadStateBody implements [tributary/client.Worker.LoadStateBody].
 func (w *Worker) LoadStateBody(ctx context.Context, rank int, step uint64) ([]byte, error) {
 	return w.loadState(ctx, stateKey{rank, step, wire.StateBody})
 }

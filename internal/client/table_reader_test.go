@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/client"
 )
 
 // tableOfSums returns the assignment of a table whose rows are the negative sums of their gradients.

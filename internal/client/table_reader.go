@@ -15,8 +15,7 @@ import (
 	"tributary/optim"
 )
 
-// Lookup reads the newest rows of a running or ended job for evaluation, like [Worker.LookupEval]. It retries lost
-// messages until ctx ends.
+// Lookup implements [tributary/client.Reader.Lookup].
 func (r Reader) Lookup(ctx context.Context, p *plan.Pipeline, lookups []Lookup) error {
 	return r.LookupWithProgress(ctx, p, lookups, nil)
 }
@@ -56,9 +55,7 @@ func (r Reader) lookup(ctx context.Context, p *plan.Pipeline, version uint64, lo
 	})
 }
 
-// ExportTable reads all rows of one table of a finished or stopped job. It calls begin with their number, and then
-// each with batches of them, in ascending order of their ids. The slices are valid only during the call. About 1 MiB
-// per shard is in memory at a time. For a running job it returns ErrRunning.
+// ExportTable implements [tributary/client.Reader.ExportTable].
 func (r Reader) ExportTable(ctx context.Context, p *plan.Pipeline, name string, begin func(rows int64) error, each func(ids []int64, rows []float32) error) error {
 	index, err := tableIndex(&p.Terms, name)
 	if err != nil {
