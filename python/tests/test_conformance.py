@@ -67,7 +67,7 @@ class Seeds(unittest.TestCase):
     def check(self, name, *failures, **fixed):
         """Returns the runs of a seed. `fixed` has the options that the test needs."""
         if any(isinstance(failure, Failure) for failure in failures) and name.startswith("hf"):
-            fixed = {"disks": "shared", **fixed}
+            fixed = {"disks": "shared", "gradients": None, "remembers": None, **fixed}
         runs = dict(make_runs(self.runner, self.folder(), name, failures, **fixed))
         for label, differences in unaccepted(runs).items():
             self.fail("\n".join([f"{name} {label} {runs[label].failure}", *map(str, differences), runs[label].log]))
@@ -119,6 +119,15 @@ class Seeds(unittest.TestCase):
         for run in runs.values():
             self.assertLess(run.files["out/trainer_state.json"]["best_global_step"], 6)
             self.assertEqual(len(run.files["out/scores.pt"]["scores"]), 4 + run.options["eval_on_start"])
+
+    def test_trainer_keeps_guarded_writes_and_what_callbacks_remember(self):
+        """The first failure is at the end of the last step, and the second restarts all processes."""
+        self.check("hf:211", Failure("stay away", "on_step_end", 5, True), Failure("SIGTERM", "on_step_end", 3, True), guarded=True,
+                   remembers="stored", accumulate=1, batches=3, max_steps=5, patience=0, ask=None)
+
+    def test_trainer_shows_callbacks_the_mean_gradient(self):
+        self.check("hf:211", Failure("SIGTERM", "on_step_end", 3, True), gradients="edited", remembers="own", clip=0.3, accumulate=1,
+                   batches=3, max_steps=5, patience=0, ask=None, distinct=True)
 
     def test_lightning_loses_its_leader_in_a_validation(self):
         """The second failure is in the last validation."""

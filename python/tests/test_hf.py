@@ -1,6 +1,9 @@
 """tributary.hf.Trainer and the Accelerate example beside plain training on the same batches."""
 
+import collections
 import contextlib
+import copy
+import enum
 import importlib.util
 import io
 import os
@@ -559,6 +562,141 @@ class HuggingFace(unittest.TestCase):
         trainer = self.trainer(arguments, eval_dataset=llama.examples()[:4], callbacks=[steers])
         trainer.train()
         self.assertEqual((trainer.model.penalty, steers.batches, shared, steers.own), (1 / 8, 3, {"steps": 3}, id(steers)))
+
+    def restarted(self, make, **arguments):
+        """Returns the callback of plain training, and that of a job that has crashed. `make` also returns job options."""
+        arguments = {"max_steps": 4, "save_strategy": "no", **arguments}
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(4, 2), 2, **arguments)
+        want, _ = make()
+        plain.add_callback(want)
+        plain.train()
+        first, options = make()
+        with self.assertRaises(MemoryError):
+            self.trainer(arguments, callbacks=[first, *self.crash_at(3)], job_options=options).train()
+        got, options = make()
+        trainer = self.trainer(arguments, callbacks=[got], job_options=options)
+        trainer.train()
+        self.assertLess(distance(trainer.model, plain.model), 1e-5)
+        return want, got
+
+    def test_a_restart_keeps_tensors_objects_variables_and_long_values(self):
+        Phase = enum.Enum("Phase", "early late")
+        Entry = collections.namedtuple("Entry", "step phase")
+
+        class Meter:
+            def __init__(self):
+                self.count = 0
+
+        def make():
+            calls, table, data = 0, [0] * 5000, [torch.ones(8192)]
+
+            class Remembers(transformers.TrainerCallback):
+                entries = []
+
+                def __init__(self):
+                    self.meter, self.mixed, self.past, self.phase = Meter(), {"file": io.StringIO(), "n": 0}, {"a": []}, Phase.early
+                    self.alias = self.total = torch.zeros(2)
+
+                def on_train_begin(self, *_, model, **__):
+                    self.first, self.weight = model.model.norm.weight.detach().clone(), model.lm_head.weight.data
+
+                def on_epoch_begin(self, *_, **__):
+                    self.of_epoch = Meter()
+
+                def on_step_end(self, args, state, control, **_):
+                    nonlocal calls
+                    calls += len(data)
+                    table[state.global_step] = calls
+                    self.phase = Phase.late if state.global_step == 1 else self.phase
+                    self.entries.append(Entry(state.global_step, self.phase))
+                    self.past["a"] += [state.global_step / 7] * 2500
+                    self.meter.count += 1
+                    self.of_epoch.count += 1
+                    self.mixed["n"] += 1
+                    self.total += 1
+
+                def all(self):
+                    return [calls, table, self.entries, self.past, self.meter.count, self.of_epoch.count, self.mixed["n"],
+                            self.alias.tolist(), self.alias is self.total, self.first.tolist()]
+
+            return Remembers(), {}
+
+        want, got = self.restarted(make)
+        self.assertEqual(got.all(), want.all())
+        shutil.rmtree(next(self.dir.rglob(".tributary*callbacks")))
+        with mock.patch("tributary._frameworks.mirror.PATIENCE", 0), self.assertRaisesRegex(tributary.Refused, "past, as no process"):
+            self.trainer({"max_steps": 4, "save_strategy": "no"}, callbacks=[make()[0]]).train()
+
+    def test_an_average_of_the_weights_needs_store(self):
+        class Averages(transformers.TrainerCallback):
+            def __init__(self):
+                self.model, self.steps = llama.llama(), 0
+
+            def on_train_begin(self, *_, **__):
+                self.steps = 0
+
+            def on_step_end(self, *_, model, **__):
+                self.steps += 1
+                for average, p in zip(self.model.parameters(), model.parameters()):
+                    average.data.lerp_(p.data, 1 / self.steps)
+
+        class Copies(transformers.TrainerCallback):
+            def on_log(self, *_, model, **__):
+                self.best = getattr(self, "best", None) or copy.deepcopy(model)
+
+        for callback, name in (Averages(), "Averages 1.model"), (Copies(), "Copies 1.best"):
+            with self.assertRaisesRegex(tributary.Refused, f'keeps in {name}: .*"store"'):
+                self.trainer({"max_steps": 3}, job=name[:6].lower(), callbacks=[callback]).train()
+        want, got = self.restarted(lambda: (callback := Averages(), {"store": callback}))
+        self.assertEqual(got.steps, 4)
+        self.assertLess(distance(got.model, want.model), 1e-5)
+
+    def test_callbacks_get_the_clipped_mean_gradient(self):
+        class Edits(transformers.TrainerCallback):
+            def __init__(self):
+                self.norms = []
+
+            def on_pre_optimizer_step(self, *_, model, **__):
+                self.norms.append(float(model.lm_head.weight.grad.norm()))
+                model.lm_head.weight.grad.clamp_(-0.001, 0.001)
+
+            def on_optimizer_step(self, *_, model, **__):
+                self.norms.append(float(model.lm_head.weight.grad.norm()))
+
+        class Hides(transformers.TrainerCallback):
+            def on_optimizer_step(self, *_, model, **__):
+                getattr(model.lm_head.weight, "grad").norm()
+
+        want, got = self.restarted(lambda: (Edits(), {}))
+        torch.testing.assert_close(got.norms, want.norms, atol=1e-5, rtol=0)
+        with self.assertRaises(MemoryError):
+            self.trainer(job="on-servers", callbacks=self.crash_at(1)).train()
+        for job, callback in ("on-servers", Edits()), ("hidden", Hides()):
+            with self.assertRaisesRegex(tributary.Refused, f"{type(callback).__name__} uses one rank's gradient"):
+                self.trainer(job=job, callbacks=[callback]).train()
+        self.trainer({"max_steps": 1}, job="advised-mean", callbacks=[Hides()], job_options={"rule": "external"}).train()
+
+    def test_a_log_without_all_ranks_waits_for_the_next_update(self):
+        """The job does not go back here. If it does, the log is dropped, as in the rollbacks of test_conformance."""
+        from tributary._frameworks.job_state import JobState
+
+        def read_all(state, own=JobState.read_all):
+            pushed = own(state)
+            return pushed._replace(notes=[pushed.notes[0], {}]) if trainer.state.global_step == 1 else pushed
+
+        class Notes(transformers.TrainerCallback):
+            events = []
+
+            def on_step_begin(self, *_, **__):
+                self.events.append("begin")
+
+            def on_log(self, *_, **__):
+                self.events.append("log")
+
+        trainer = self.trainer({"max_steps": 2, "save_strategy": "no"}, callbacks=[Notes()])
+        with mock.patch.object(JobState, "read_all", read_all):
+            trainer.train()
+        self.assertEqual(Notes.events, ["begin", "begin", "log", "log", "log"])
 
     def test_overrides_that_do_not_run(self):
         from tributary.hf._subclasses import skipped_methods

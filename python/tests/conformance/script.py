@@ -1,12 +1,14 @@
 """A user's script. It reads draw.json, records every hook in a file of its process, and suffers the drawn failure."""
 
 import json
+import operator
 import os
 import pathlib
 import runpy
 import signal
 import subprocess
 import time
+import types
 
 import torch
 
@@ -95,11 +97,60 @@ def hf():
 
         def __init__(self):
             self.scores = []
+            self.ends = []
+
+        def write(self, state, values, value):
+            if state.is_world_process_zero:
+                values.append(value)
+                torch.save({"scores": self.scores, "ends": self.ends}, "out/scores.pt")
 
         def on_evaluate(self, args, state, control, metrics, **_):
-            if state.is_world_process_zero:
-                self.scores.append(metrics["eval_score"])
-                torch.save({"scores": self.scores}, "out/scores.pt")
+            self.write(state, self.scores, metrics["eval_score"])
+
+        def on_step_end(self, args, state, control, **_):
+            self.write(state, self.ends, [state.global_step, float(net.bias.detach())])
+
+        def on_epoch_end(self, args, state, control, **_):
+            self.write(state, self.ends, [state.global_step, state.epoch])
+
+    class Gradients(transformers.TrainerCallback):
+        """Logs the gradient or edits it, and changes the loss by what it has seen."""
+
+        seen = 0.0
+
+        def on_pre_optimizer_step(self, args, state, control, **_):
+            self.seen += float(net.weight.grad.norm())
+            if c["gradients"] == "edited":
+                net.weight.grad.clamp_(-0.1, 0.1)
+            else:
+                state.log_history.append({"step": state.global_step, "norm": float(net.weight.grad.norm())})
+
+        def on_optimizer_step(self, args, state, control, **_):
+            self.seen += float(net.bias.grad.abs())
+
+    class Sum:
+        total = 0.0
+
+    class Remembering(transformers.TrainerCallback):
+        """Changes the loss by an average, an object, a variable and a long list. It asks who leads, so it is repeated."""
+
+        def __init__(self):
+            self.average = torch.zeros(8192 if c.get("remembers") == "stored" else 4)
+            self.steps = 0
+
+        def on_step_end(self, args, state, control, **_):
+            self.average.data.lerp_(net.weight.detach().sum(), 0.5)
+            self.steps += 1
+            memory.sum.total += float(net.bias.detach())
+            past.append(f"{state.global_step:200}")
+            if state.is_world_process_zero and c["guarded"] and c["disks"] == "shared":
+                torch.save({"average": self.average[0].clone(), "steps": self.steps}, "out/average.pt")
+
+    memory, past = types.SimpleNamespace(sum=Sum()), []
+    gradients, remembering = Gradients(), Remembering()
+
+    def remembered():
+        return abs(float(remembering.average[0])) + remembering.steps + abs(memory.sum.total) + len(past) + gradients.seen / 10
 
     class Counting(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
         epochs = 0
@@ -121,7 +172,7 @@ def hf():
 
         def forward(self, x, labels, num_items_in_batch=None):
             loss = sum(map(loss_of, x[labels >= 0, None]), 0 * loss_of(x)) / num_items_in_batch if c["loss"] == "tokens" and num_items_in_batch else loss_of(x)
-            return {"loss": self.scale * steering.scale * loss / (1 + steering.calls / 50), "logits": self.net(x)}
+            return {"loss": self.scale * steering.scale * loss / (1 + (steering.calls + remembered()) / 50), "logits": self.net(x)}
 
     class Penalty(transformers.Trainer):
         def training_step(self, *args, **kwargs):
@@ -137,8 +188,8 @@ def hf():
         def evaluate(self, *args, **kwargs):
             return {**super().evaluate(*args, **kwargs), "eval_more": 1.0}
 
-    def see(name, state, **more):
-        record(name, state.global_step, state.is_world_process_zero, epoch=state.epoch, history=len(state.log_history),
+    def see(name, state, leads, **more):
+        record(name, state.global_step, leads, epoch=state.epoch, history=len(state.log_history),
                best=[state.best_metric, state.best_model_checkpoint], counted=getattr(recorder, "epochs", None), **more)
 
     def is_asked(name, step):
@@ -146,22 +197,28 @@ def hf():
         return c["ask"] and name == c["ask_in"] and is_due and (c["ask"], c["eval"]) != ("should_evaluate", "no")
 
     def hook(name):
+        # A job reads the hooks' code for these names. Most hooks hide them, so it must not repeat them, or move the optimizer.
+        is_repeated = name in ("on_log", "on_evaluate", "on_save")
+        leads = (lambda state: state.is_world_process_zero) if is_repeated else operator.attrgetter("is_world_process_zero")
+        gradient = operator.attrgetter("bias.grad")
+
         def call(self, args, state, control, optimizer, train_dataloader, logs=None, metrics=None, **_):
             if c["stateful"]:
                 self.epochs += name == "on_epoch_end"
             if is_asked(name, state.global_step):
                 setattr(control, c["ask"], True)
             figures = {key: x for key, x in (logs or metrics or {}).items() if "runtime" not in key and "second" not in key}
-            see(name, state, rate=optimizer and optimizer.param_groups[0]["lr"], loader=len(train_dataloader or ()), logs=figures,
-                training=model.training, has_grad=net.bias.grad is not None, sync=trainer.accelerator.sync_gradients)
+            see(name, state, leads(state), rate=optimizer and optimizer.param_groups[0]["lr"], loader=len(train_dataloader or ()), logs=figures,
+                training=model.training, has_grad=gradient(net) is not None, sync=trainer.accelerator.sync_gradients)
 
         return call
 
     unseen = {"on_init_end", "" if c["watch_gradients"] else "on_pre_optimizer_step"}
     hooks = {name: hook(name) for name in dir(transformers.TrainerCallback) if name.startswith("on_") and name not in unseen}
-    callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"] + [Guarded()] * c["guarded"]
+    callbacks = [transformers.EarlyStoppingCallback(c["patience"])] * bool(c["patience"]) + [steering] * c["steer"]
+    callbacks += [gradients] * bool(c.get("gradients"))
     recorder = type("Recorder", (Counting if c["stateful"] else transformers.TrainerCallback,), hooks)()
-    callbacks.append(recorder)
+    callbacks += [recorder] + [Guarded()] * c["guarded"] + [remembering] * bool(c.get("remembers"))  # A kill precedes their writes.
     arguments = transformers.Seq2SeqTrainingArguments if c["subclass"] == "seq2seq" else transformers.TrainingArguments
     args = arguments(
         "out", use_cpu=True, report_to=[], learning_rate=0.05, per_device_train_batch_size=4, per_device_eval_batch_size=3,
@@ -178,8 +235,9 @@ def hf():
         import tributary.hf
 
         tributary.hf._logs.MOST_ENTRIES = 3  # The short history then needs its file too.
+        tributary.hf._values.MOST_BYTES = 500
         cls = tributary.hf.adopt(cls)
-        options["job_options"] = JOB_OPTIONS
+        options["job_options"] = {**JOB_OPTIONS, "store": remembering if c.get("remembers") == "stored" else None}
     model = Model()
     train = [{"x": x, "labels": -100 * (i % 7 in (1, 2, 5))} for i, x in enumerate(X[:len(rows)] if c["distinct"] else rows)]
     evaluation = [{"x": x, "labels": 0} for x in X[-12 if c["drop_last"] else -c["held_out"]:]]
@@ -188,7 +246,7 @@ def hf():
     result = trainer.train()
     trainer.save_model()
     trainer.save_state()
-    see("result", trainer.state, train_loss=result.training_loss)
+    see("result", trainer.state, trainer.state.is_world_process_zero, train_loss=result.training_loss)
 
 
 def lightning():

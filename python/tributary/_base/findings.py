@@ -76,8 +76,9 @@ FINDINGS = {
     "flat-loss": ("`ZerothOrder` gets the same loss at all points of its first 5 steps.", "Those steps learn nothing."),
     "frozen-changes": ("The loop changes a frozen parameter or a quantized base.", "A restart resets the tensor."),
     "gradient-edit": (
-        "The loop changes gradients before `step()`, other than by a mask or a fixed factor.",
-        "The change acts on each rank's gradient.",
+        "The loop changes gradients before `step()`, other than by a mask or a fixed factor, or a callback of a "
+        "`Trainer` uses them while the servers compute the update.",
+        "That code acts on each rank's gradient.",
     ),
     "group-size": ("A process group continues a rank from a group of another size.", "The rank's batch changes."),
     "ignored-rates": ("The loop sets learning rates, and the job has a schedule of its own.", "The job's rates count."),

@@ -119,6 +119,8 @@ class JobState:
         # With an optimizer in the workers, a line with its own fields precedes the notes.
         fields = json.loads(heads[0].rpartition("\n")[0] or "{}")
         notes = [notes_in(head.rpartition("\n")[2].encode()) or {} for head in heads]
+        if "of_hooks" in fields and KEY in notes[0]:
+            notes[0][KEY]["of_hooks"] = fields["of_hooks"]
         return Pushed(notes, fields.get("grad_norm", norm))
 
     def _heads(self, session: Session, ranks: int) -> tuple[list[str], Optional[float]]:

@@ -1,50 +1,23 @@
 """Turns what a Trainer's callbacks remember into texts, which the job keeps, and back."""
 
 import collections
-import functools
-import inspect
-import types
-from typing import Any, Iterator, Mapping, Optional
+import contextlib
+from typing import Any, Callable, Mapping, Optional
 
+import numpy as np
+import torch
 from transformers.trainer_callback import ExportableState
 
-from .._base.inspection import attributes_of, operands_in, words_in
-from .._base.reach import Variable
-from .._base.script_files import is_library
-from .._frameworks.job_state import SmallStates
-from .._loop.objects import from_text, to_text
-from ..errors import Invalid
+from .._loop.objects import load_state, save_states
+from ._places import Places, by_label
+from ._unkept import UnkeptTensors
+from ._value_files import ValueFiles
+from ._values import Lacking, Values
 
-MOST_ITEMS = 1024  # of one attribute. Each step encodes it, so a larger one is left out.
-MOST_BYTES = 16 << 10
-LEAD_WORDS = {"is_world_process_zero", "is_local_process_zero", "is_main_process", "is_local_main_process"}
+MOST_FILED = 256 << 20  # bytes of all files; only a long value that is replaced in every step needs more
+UNSTORED = "unstored-value"
 
 Texts = Mapping[str, Optional[str]]  # None stands for an attribute that is absent
-
-
-def has_own_hook(callback: Any, event: str) -> bool:
-    """Reports whether a callback handles an event with code that is not a library's."""
-    return not is_library(getattr(getattr(callback, event, None), "__module__", None) or "")
-
-
-def _own_code(callback: Any) -> Iterator[types.CodeType]:
-    """Yields the code of a callback's own methods, and of the script's functions that they name."""
-    members = [x for cls in type(callback).__mro__[:-1] for x in vars(cls).values()]
-    members += attributes_of(callback).values()
-    seen = set()
-    while members:
-        f = members.pop()
-        f = f.__func__ if type(f) in (staticmethod, classmethod, types.MethodType) else f
-        if type(f) is types.FunctionType and f not in seen and not is_library(f.__module__ or ""):
-            seen.add(f)
-            yield f.__code__
-            members += [f.__globals__.get(name) for name in words_in(f.__code__)]
-            members += [Variable(cell, "cell_contents").value for cell in f.__closure__ or ()]
-
-
-def may_write_as_leader(callback: Any, event: str) -> bool:
-    """Reports whether a hook may do more in the leader than in the other processes."""
-    return not has_own_hook(callback, event) or any(LEAD_WORDS & words_in(code) for code in _own_code(callback))
 
 
 def differences(before: Texts, after: Texts) -> dict[str, Optional[str]]:
@@ -52,71 +25,90 @@ def differences(before: Texts, after: Texts) -> dict[str, Optional[str]]:
     return {key: after.get(key) for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
 
 
-def _exported(callback: Any) -> dict:
-    return callback.state().get("attributes", {})
-
-
 class CallbackStates:
-    """The `attributes` of each callback with `ExportableState`, and the plain attributes of the script's other ones.
+    """The `attributes` of each callback with `ExportableState`, and the values in the `Places` of the script's ones.
 
-    It also has the plain attributes of the model and the trainer's other parts that such callbacks may assign.
+    It is made before `on_train_begin`.
     """
 
-    def __init__(self, trainer: Any) -> None:
+    def __init__(self, trainer: Any, files: ValueFiles) -> None:
         self._trainer = trainer
-        self._small = SmallStates()
-        self._owners: dict[str, tuple[Any, Optional[set[str]]]] = {}  # with the names to keep, or None for all
-        self._left_out: set[str] = set()
-        self._first: Texts = {}
-
-    def _by_label(self) -> dict[str, Any]:
-        count = collections.Counter[str]()
-        found = {}
-        for callback in self._trainer.callback_handler.callbacks:
-            name = type(callback).__name__
-            count[name] += 1
-            found[f"{name} {count[name]}"] = callback
-        return found
+        self._files = files
+        self._store = trainer._store
+        self._places = Places(trainer, self._store)
+        self._values = Values(self._places, files, trainer.args.device)
+        self._tensors = UnkeptTensors(self._places, trainer._trained)
+        self._first: dict[str, str] = {}
+        self._first_arrays: dict[str, Any] = {}  # to which the script may have other references
+        self._unkept: set[str] = set()  # the places that have had no text in the last `texts`
+        self._take_first()
+        self.check()
 
     def _exporting(self) -> dict[str, Any]:
-        return {label: c for label, c in self._by_label().items() if isinstance(c, ExportableState)}
+        callbacks = by_label(self._trainer.callback_handler.callbacks)
+        return {label: c for label, c in callbacks.items() if isinstance(c, ExportableState)}
+
+    def _take_first(self) -> None:
+        values = dict(self._places.values())
+        for key, x in values.items():
+            self._values.begin(key, x)
+        texts = {key: self._values.text(key, x) for key, x in values.items()}
+        self._first = {key: text for key, text in texts.items() if text}
+        self._unkept = values.keys() - self._first
+        self._first_arrays = {k: values[k] for k in self._first if isinstance(values[k], (torch.Tensor, np.ndarray))}
 
     def begin(self) -> None:
-        """Is called after `on_train_begin`. Attributes that stay as they are then belong to this process."""
-        trainer = self._trainer
-        own = {label: c for label, c in self._by_label().items() if not is_library(type(c).__module__)}
-        assigned = {name for c in own.values() for code in _own_code(c) for name in operands_in(code, "STORE_ATTR")}
-        assigned.discard("training")
-        parts = {"model": trainer.model, "trainer": trainer, "config": getattr(trainer.model, "config", None)}
-        parts.update({name: getattr(trainer, name) for name in ("compute_loss_func", "data_collator", "train_dataset")})
-        inner = {f"model.{name}": module for name, module in trainer.model.named_modules()} if assigned else {}
-        inner.update({f"{label}.{name}": x for label, c in own.items() for name, x in attributes_of(c).items()})
-        parts.update({label: x for label, x in inner.items() if assigned & attributes_of(x).keys()})
-        taken = {id(x) for x in (*own.values(), trainer.state, trainer.control)}
-        self._owners = {label: (c, None) for label, c in own.items() if not isinstance(c, ExportableState)}
-        for label, x in parts.items() if assigned else ():
-            if id(x) not in taken and not inspect.ismodule(x) and not inspect.isclass(x):
-                taken.add(id(x))
-                self._owners[label] = x, assigned
-        self._first = self._plain()
+        """Is called after `on_train_begin`. Values that stay as they are then belong to this process.
 
-    def _plain(self) -> dict[str, str]:
-        texts = {}
-        for label, (owner, names) in self._owners.items():
-            attributes = attributes_of(owner)
-            for name in list(attributes if names is None else names & attributes.keys()):
-                key = f"{label}.{name}"
-                if key not in self._left_out and (text := _small_text(attributes[name])):
-                    texts[key] = text
-                else:
-                    self._left_out.add(key)
-        return texts
+        That does not hold for the tensors that this event has made, since a restart would make them from later weights.
+        """
+        before = self._first
+        self._places.search()
+        self._take_first()
+        self._first = {k: x for k, x in self._first.items() if '{"type": "tensor"' not in x or before.get(k) == x}
+        self.check()
 
     def texts(self) -> dict[str, str]:
-        """Returns the present state, without the attributes that are as in `begin`."""
-        states = {label: functools.partial(_exported, c) for label, c in self._exporting().items()}
-        changed = {key: text for key, text in self._plain().items() if self._first.get(key) != text}
-        return {**self._small.texts(states), **changed}
+        """Returns the present state, without the values that are as in `begin`."""
+        texts = {}
+        exported: set[str] = set()
+        for label, callback in self._exporting().items():
+            with contextlib.suppress(Exception):  # It makes its state in a later hook. A checkpoint shows other errors.
+                attributes = callback.state().get("attributes", {})
+                if text := self._values.text(label, attributes):
+                    texts[label] = text
+                    exported.update(f"{label}.{name}" for name in attributes)
+        found = {key: self._values.text(key, x) for key, x in self._places.values() if key not in exported}
+        self._unkept = {key for key, text in found.items() if not text}
+        return {**texts, **{key: text for key, text in found.items() if text and self._first.get(key) != text}}
+
+    def check(self) -> None:
+        """Refuses a change that the last `texts` lacks."""
+        trainer = self._trainer
+        if trainer._job_state is None or trainer._is_rerun or trainer._refuse.allows(UNSTORED):
+            return
+        self._places.forget_memory()
+        if key := self._tensors.find({key: self._places.read(key) for key in sorted(self._unkept)}):
+            trainer._refuse(
+                UNSTORED,
+                f"job {trainer.job!r}: a restart would reset the tensors that a callback keeps in {key}: create them "
+                'before train(), and pass the object that has them as job_options={"store": …}',
+            )
+        if self._files.size > MOST_FILED:
+            trainer._refuse(
+                UNSTORED,
+                f"job {trainer.job!r}: the long values of callbacks have changed by more than {MOST_FILED >> 20} MiB: "
+                'keep them in tensors, and pass the object that has those as job_options={"store": …}',
+            )
+
+    def share(self, texts: Texts, everywhere: bool = False) -> None:
+        """Lets other processes load the leader's texts, before those leave."""
+        if self._trainer.is_world_process_zero() and self._trainer._job_state is not None:
+            self._files.write(texts.values(), everywhere)
+
+    def fetch(self, texts: Texts) -> None:
+        """Lets a later launch on this disk load a leader's texts."""
+        self._files.fetch(texts.values())
 
     def load(self, texts: Texts) -> list[Any]:
         """Returns to a result of `texts`, and returns the callbacks that this has changed."""
@@ -124,40 +116,56 @@ class CallbackStates:
 
     def apply(self, changes: Texts) -> list[Any]:
         """Makes the changes in a result of `differences`, and returns the callbacks that they concern."""
-        device = self._trainer.args.device
-        exporting = self._exporting()
-        changed = []
+        trainer = self._trainer
+        matters = trainer._leads or not trainer._is_rerun
         for key, text in changes.items():
-            label, _, name = key.rpartition(".")
-            if key in exporting and text is not None:
-                vars(exporting[key]).update(from_text(text, device))
-                changed.append(exporting[key])
-            elif label in self._owners and key not in self._left_out:
-                attributes = attributes_of(self._owners[label][0])
-                if text := text or self._first.get(key):
-                    _assign(attributes, name, from_text(text, device))
-                else:
-                    attributes.pop(name, None)
-                changed.append(self._owners[label][0])
-        return [c for c in self._trainer.callback_handler.callbacks if any(c is x for x in changed)]
+            try:
+                self._apply(key, text, matters)
+            except Lacking as reason:
+                if matters:
+                    trainer._refuse(UNSTORED, f"job {trainer.job!r}: this process cannot restore {key}, as {reason}")
+        labels = {key.partition(".")[0] for key in changes}
+        return [c for label, c in by_label(trainer.callback_handler.callbacks).items() if label in labels]
 
+    def _apply(self, key: str, text: Optional[str], waits: bool) -> None:
+        places = self._places
+        if (callback := self._exporting().get(key)) is not None:
+            vars(callback).update(self._values.value(key, text, waits) if text else {})
+        elif places.has(key) and (text := text or self._first.get(key)):
+            places.write(key, self._filled(key, places.read(key), self._values.value(key, text, waits)))
+        elif places.has(key):
+            places.clear(key)
 
-def _small_text(x: Any) -> str:
-    """Returns "" for a value that is large or no plain data. A tensor may be a part of the model."""
-    if hasattr(type(x), "data_ptr") or isinstance(x, (list, tuple, dict, set)) and len(x) > MOST_ITEMS:
-        return ""
-    try:
-        text = to_text(x, "a callback")
-    except (Invalid, RecursionError):
-        return ""
-    return "" if len(text) > MOST_BYTES or '{"type": "tensor"' in text else text
+    def _filled(self, key: str, old: Any, new: Any) -> Any:
+        """Returns `new`, or `old` with its content, since the script may share that."""
+        if old is new or old is None or not isinstance(old, type(new)):
+            return new
+        if old is self._first_arrays.get(key) and (old.shape, old.dtype) == (new.shape, new.dtype):
+            (old.data if isinstance(old, torch.Tensor) else old)[...] = new
+            return old
+        if isinstance(new, (list, dict, set, collections.deque)) and id(old) not in self._places.labels:
+            old.clear()
+            (old.update if isinstance(new, (dict, set)) else old.extend)(new)
+            return old
+        return new
 
+    def mark_store(self) -> Callable[[], None]:
+        """Returns a function that takes `store=` back to its present state."""
+        store = self._store
+        device = self._trainer.args.device
+        if not store:
+            return lambda: None
+        store.follow()
+        copies = {name: t.detach().clone() for name, t in store.tensors.items()}
+        states, fields = save_states(store.small), store.save_fields()
 
-def _assign(attributes: dict, name: str, value: Any) -> None:
-    """Changes a container in place, since the script may share it."""
-    old: Any = attributes.get(name)
-    if type(old) is type(value) and isinstance(value, (list, dict, set)):
-        old.clear()
-        (old.extend if isinstance(value, list) else old.update)(value)
-    else:
-        attributes[name] = value
+        def restore() -> None:
+            for target, state in zip(store.small, states):
+                load_state(target, state, device)
+            store.load_fields(fields, device)
+            store.follow()
+            for name, t in store.tensors.items():
+                t.data.copy_(copies[name])
+            store.publish()
+
+        return restore

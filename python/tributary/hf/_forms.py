@@ -75,6 +75,9 @@ class Form(abc.ABC):
     def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
         """Makes a step from the gradients in the model."""
 
+    def clip(self, scaler: Optional[torch.amp.GradScaler]) -> None:
+        """Unscales and clips the gradients, if this process does that before `update`."""
+
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
         """Returns the context of a backward pass. `final` says that its gradients go to `update` unchanged."""
         return contextlib.nullcontext()
@@ -211,14 +214,16 @@ class Local(Form):
         self._schedulers = Schedulers([scheduler], optimizer.param_groups)
         self.job = DiLoCo(model, optimizer, **options)
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
-        self._schedulers.follow(self.step, again=self._begins_repeated_round())
-        self.job.record(loss=loss)
+    def clip(self, scaler: Optional[torch.amp.GradScaler]) -> None:
         if scaler is not None:
             scaler.unscale_(self.optimizer)
         if self._clip:
             parameters = [p for g in self.optimizer.param_groups for p in g["params"]]
             self.grad_norm = torch.nn.utils.clip_grad_norm_(parameters, self._clip)
+
+    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
+        self._schedulers.follow(self.step, again=self._begins_repeated_round())
+        self.job.record(loss=loss)
         if scaler is None:
             self.optimizer.step()
         else:

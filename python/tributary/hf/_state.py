@@ -3,10 +3,12 @@
 from typing import Any
 
 from .._frameworks.mirror import Mirror
+from .._launch.leading import hidden_file
 from ._best import BestFiles
 from ._callbacks import CallbackStates
 from ._logs import KeptLogs
 from ._totals import Totals
+from ._value_files import ValueFiles
 
 
 class KeptState:
@@ -15,7 +17,8 @@ class KeptState:
     def __init__(self, trainer: Any, totals: Totals, submission: str, mirror: Mirror) -> None:
         self._trainer = trainer
         self._totals = totals
-        self.callbacks = CallbackStates(trainer)
+        folder = hidden_file(trainer.args.output_dir or ".", f"{trainer.job}.callbacks")
+        self.callbacks = CallbackStates(trainer, ValueFiles(folder, submission, mirror))
         self.logs = KeptLogs(trainer, submission, mirror)
         self.best = BestFiles(trainer, mirror)
 

@@ -14,13 +14,15 @@ from .._base.once import WarnOnce
 from .._frameworks.job_state import JobState, before_first_batch
 from .._frameworks.mirror import Mirror, pause
 from .._wrap.schedulers import SchedulerReplay
-from ._callbacks import Texts, differences, has_own_hook
+from ._callbacks import Texts, differences
+from ._code import has_own_hook
 from ._forms import Form
+from ._gradients import AFTER, BEFORE, UpdateEvents, after_update, refusing_gradients, zero_gradients
 from ._state import KeptState
 from ._totals import WINDOW, Totals
 from ._unwritten import SAVE, Unwritten
 
-BATCH_EVENTS = ("on_substep_end", "on_pre_optimizer_step")
+BATCH_EVENTS = ("on_substep_end", BEFORE)
 ARRIVAL = 5.0  # seconds for which a process waits until the leader has come to the same step's end
 
 
@@ -43,6 +45,7 @@ class StepEnds:
         self.totals = Totals(state.global_step, state.num_input_tokens_seen, state.total_flos)
         self.kept = KeptState(trainer, self.totals, job.submission if job else "", mirror)
         self._unwritten = Unwritten(trainer, model, self.kept.callbacks)
+        self._update = UpdateEvents(trainer, self.kept.callbacks)
         groups = trainer.optimizer.param_groups
         self._schedule = SchedulerReplay([trainer.lr_scheduler], lambda: groups, trainer._first_step)
         self._initial = self.kept.save()
@@ -56,6 +59,8 @@ class StepEnds:
         self._undo: Texts = {}  # takes back what the last rank's batches have changed in that state
         self._of_first_rank: Texts = {}  # what those of rank 0 have changed
         self._partial_at: Optional[int] = None  # the job's pulls at the last read of the ranks, if that has lacked some
+        self._held_logs: list[dict] = []  # those of such a read, which the callbacks have not had
+        self._end_rehearsal: Optional[Callable[[], None]] = None  # restores `store=`
         self._has_trained = False
         self._stopping = False
         self._warn = WarnOnce()
@@ -67,6 +72,18 @@ class StepEnds:
 
     def _has_hook(self, *events: str) -> bool:
         return any(has_own_hook(c, event) for c in self._trainer.callback_handler.callbacks for event in events)
+
+    @contextlib.contextmanager
+    def keeping_store(self) -> Iterator[None]:
+        """Surrounds events whose changes of `store=` the job has had already, unless it is at its first step."""
+        restore = self.kept.callbacks.mark_store() if self._step > self._trainer._first_step else None
+        yield
+        if restore is not None:
+            restore()
+
+    def training(self) -> ContextManager[None]:
+        """Surrounds the steps."""
+        return self._update.within(self._form and self._form.job, self._take_first_rank)
 
     def begin(self) -> None:
         """Is called after the event `on_train_begin`."""
@@ -86,10 +103,13 @@ class StepEnds:
             self._form.job._loop.rates.preview()
         if self._begun == step and self._job is not None and self._step == step:
             self.kept.callbacks.apply(self._undo)
-            return
-        self._begin_step()
-        self._before_batches = self.kept.callbacks.texts() if self._job and self._has_hook(*BATCH_EVENTS) else None
-        self._undo = self._of_first_rank = {}
+        else:
+            self._begin_step()
+            self._before_batches = self.kept.callbacks.texts() if self._job and self._has_hook(*BATCH_EVENTS) else None
+            self._undo = self._of_first_rank = {}
+        if self._form is not None and self._job is not None and self._form.job._due.rehearses:
+            # That unit goes back to before the last step's end, which `catch_up` has repeated already.
+            self._end_rehearsal = self.kept.callbacks.mark_store()
 
     def _begin_step(self) -> None:
         trainer = self._trainer
@@ -104,6 +124,11 @@ class StepEnds:
             self._event("on_epoch_begin")
         self._epoch = epoch
 
+    def before_update(self) -> None:
+        """Is called after the batches of each rank."""
+        if not self._update.is_on:
+            self._event(BEFORE)
+
     def before_push(self) -> None:
         """Gives the state to the push of rank 0. That may begin during the last backward pass."""
         self._has_trained = True
@@ -115,20 +140,35 @@ class StepEnds:
             if self._job.is_due:
                 self._of_first_rank = differences(self._before_batches, texts)
         if self._job.is_due:
-            self._job.write({**self.kept.save(), **self.kept.logs.save()})
+            state = self.kept.save()
+            self.kept.callbacks.check()
+            self.kept.callbacks.share(state["callbacks"])
+            self._job.write({**state, **self.kept.logs.save()})
 
-    def after_push(self) -> None:
-        """Tells the callbacks of the update, if the job has made one."""
-        if self._job is not None and self._step <= self._trainer.state.global_step:
-            return
-        self._refuse_incomplete()
-        self._partial_at = None
-        if self._of_first_rank:
+    def _take_first_rank(self) -> None:
+        if self._of_first_rank and self._before_batches is not None:
             changes = {**self._undo, **self._of_first_rank}
             texts = self.kept.callbacks.texts()
             self.kept.callbacks.apply({key: x for key, x in changes.items() if texts.get(key) != x})
+            self._undo = {key: self._before_batches.get(key) for key in changes}
+            self._of_first_rank = {}
+
+    def after_push(self) -> None:
+        """Tells the callbacks of the update, if the job has made one."""
+        if self._end_rehearsal is not None:
+            self._end_rehearsal()
+            self._end_rehearsal = None
+        is_made = self._job is None or self._step > self._trainer.state.global_step
+        were_told = self._update.settle(is_made)
+        if not is_made:
+            return
+        self._refuse_incomplete()
+        self._partial_at = None
+        self._take_first_rank()
+        self._release_logs()
         self._unwritten.begin()
-        self._event("on_optimizer_step")
+        if not were_told:
+            self._event(AFTER)
 
     def report(self, loss: torch.Tensor, rate: float) -> None:
         """Ends the steps that the job has made since the last call. `loss` covers the ranks of this process."""
@@ -165,7 +205,10 @@ class StepEnds:
 
     def _event(self, name: str) -> None:
         trainer = self._trainer
-        trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
+        if trainer._is_alike and not trainer._leads and name != BEFORE:  # A new leader has rank 0's batches anyway.
+            self._unwritten.note_if_asked(name)
+        with refusing_gradients(trainer, name):
+            trainer.control = getattr(trainer.callback_handler, name)(trainer.args, trainer.state, trainer.control)
         if name == "on_epoch_end":
             self._epoch = None
 
@@ -216,8 +259,25 @@ class StepEnds:
             elif self._has_hook("on_save"):
                 self._mirror.tell(ends=trainer.state.global_step)
                 stack.callback(self._mirror.tell, ends=None)
+            if self._partial_at is not None and trainer._is_alike and self._form is not None and not self._form.ended:
+                stack.enter_context(replacing(trainer.callback_handler, on_log=self._hold_log))
             self._call_trainer(grad_norm)
         self.kept.best.note_step()
+
+    def _hold_log(self, args: Any, state: Any, control: TrainerControl, logs: dict, **_: Any) -> TrainerControl:
+        """Takes the place of `on_log` if a lost server may have taken figures with it. The job then goes back."""
+        self._held_logs.append(logs)
+        control.should_log = False
+        return control
+
+    def _release_logs(self) -> None:
+        """Is called when the job has not gone back after all, as with a quorum."""
+        trainer = self._trainer
+        held, self._held_logs = self._held_logs, []
+        for logs in held:
+            should_log = trainer.control.should_log  # It belongs to the next step.
+            trainer.control = trainer.callback_handler.on_log(trainer.args, trainer.state, trainer.control, logs)
+            trainer.control.should_log = should_log
 
     def _call_trainer(self, grad_norm: Optional[float]) -> None:
         trainer = self._trainer
@@ -306,6 +366,7 @@ class StepEnds:
     def finish(self) -> None:
         """Ends an epoch within which another process has stopped the job, and reads the totals of the whole job."""
         trainer = self._trainer
+        self._release_logs()
         if list(self._asked) == ["on_step_end"]:
             trainer.control.should_training_stop = True
             self._end_with("on_epoch_end")
@@ -346,7 +407,8 @@ class StepEnds:
         if not is_stale:
             return False
         self._partial_at = None
-        saved = self._job.read()
+        self._held_logs = []
+        saved = after_update(self._job.read())
         if step != trainer.state.global_step or trainer._is_alike:
             self._asked = {}
         if saved is None and step > trainer._first_step:
@@ -366,7 +428,9 @@ class StepEnds:
         """Takes the lead in a process that has had all events."""
         self.kept.logs.forget_file()
         self.kept.best.fetch()
-        self._write_unwritten((job.read() or {}).get("callbacks"))
+        of_leader = (after_update(job.read()) or {}).get("callbacks")
+        self.kept.callbacks.fetch(of_leader or {})
+        self._write_unwritten(of_leader)
 
     def _write_unwritten(self, of_leader: Optional[Texts]) -> None:
         trainer = self._trainer
@@ -406,17 +470,19 @@ class StepEnds:
             if not seen and trainer.state.global_step != step - 1:
                 self._load(job, step, saved)  # After a rollback, the hooks would read the state of a later step.
                 trainer._set_step(step - 1)
-                self._begin_step()
+                with self.keeping_store():
+                    self._begin_step()
                 trainer.accelerator.sync_gradients = True
             changed = self._load(job, step, saved)
             epoch = self._epoch
             trainer.control = TrainerControl()
+            vars(trainer.control).update(dict.fromkeys(saved.get("requests", ()), True))
             self._model.train()
             self._unwritten.begin()
-            if not seen:
+            if not seen and "requests" not in saved:
                 trainer._set_step(step - 1)
-                with self._guard("on_optimizer_step"), self._zero_gradients():
-                    self._event("on_optimizer_step")
+                with self._guard(AFTER), zero_gradients(trainer):
+                    self._event(AFTER)
             self._rate = float(trainer.optimizer.param_groups[0]["lr"])
             self._schedule.move(step)
             for event in self._end_events(step, last=step == trainer._last_step or step == saved["last"]):
@@ -434,17 +500,6 @@ class StepEnds:
         if saved["last"] < trainer._last_step:  # More steps continue a job that a callback has ended.
             trainer.control.should_training_stop = False
         self._stop_if_asked()
-
-    @contextlib.contextmanager
-    def _zero_gradients(self) -> Iterator[None]:
-        """Stands in for the gradients of a step that this process has not computed."""
-        trained = self._trainer._trained
-        for p in trained.parameters() if self._has_hook("on_optimizer_step") else ():
-            p.grad = torch.zeros_like(p) if p.requires_grad else None
-        try:
-            yield
-        finally:
-            trained.zero_grad()
 
     def _load(self, job: JobState, step: int, saved: dict) -> list:
         """Goes back to before the end of a step, and returns the callbacks that this has changed."""

@@ -1,4 +1,4 @@
-"""Lets a process that takes the lead write what the last leader may not have written at the end of its last step.
+"""Lets a process that takes the lead write what the last leader may not have written since the last update.
 
 Every process has had that step's events, so the new leader must not change anything again. It saves the checkpoint, and
 calls the hooks that ask who leads, each with the state of that moment. Then it returns to the present state.
@@ -7,12 +7,16 @@ calls the hooks that ask who leads, each with the state of that moment. Then it 
 import contextlib
 import copy
 import functools
-from typing import Any, Callable, ContextManager, NamedTuple, Optional
+from typing import Any, Callable, ContextManager, Iterator, NamedTuple, Optional
+
+import torch
 
 from .._base.attributes import replacing
-from ._callbacks import CallbackStates, Texts, differences, may_write_as_leader
+from ._callbacks import CallbackStates, Texts, differences
+from ._code import LEAD_WORDS, has_own_hook, uses
+from ._gradients import AFTER, zero_gradients
 
-EVENTS = ("on_log", "on_evaluate", "on_save")
+EVENTS = ("on_log", "on_evaluate", "on_save")  # Their hooks in libraries are repeated too.
 SAVE = "the checkpoint"
 
 
@@ -26,6 +30,7 @@ class _Moment(NamedTuple):
     control: Any
     callbacks: Texts
     is_training: bool
+    restore_store: Optional[Callable[[], None]]
 
 
 class Unwritten:
@@ -38,6 +43,7 @@ class Unwritten:
         self._moments: list[_Moment] = []
         self._before: Optional[Texts] = None  # the callbacks' state before that end, unless this process has led it
         self._has_lead = False
+        self._asks: dict[tuple[int, str], tuple[Any, bool]] = {}  # by the id of a callback, which it keeps, and event
 
     def begin(self) -> None:
         """Is called before the end of a step."""
@@ -61,14 +67,29 @@ class Unwritten:
         self.note(event, *map(copy.copy, (*more, *named.values())))
         return own(args, state, control, *more, **named)
 
+    def _asks_who_leads(self, callback: Any, event: str) -> bool:
+        key = id(callback), event
+        if key not in self._asks:
+            self._asks[key] = callback, uses(callback, event, LEAD_WORDS)
+        return self._asks[key][1]
+
+    def _is_asked(self, event: str) -> bool:
+        return any(self._asks_who_leads(c, event) for c in self._trainer.callback_handler.callbacks)
+
+    def note_if_asked(self, event: str) -> None:
+        """Records an event of the training, if a hook may do more in the leader."""
+        if self._is_asked(event):
+            self.note(event)
+
     def note(self, what: str, *figures: Any) -> None:
         """Records an event, or `SAVE`."""
         trainer = self._trainer
         state = copy.copy(trainer.state)
         state.stateful_callbacks = {name: copy.copy(x) for name, x in state.stateful_callbacks.items()}
         control, texts = copy.copy(trainer.control), self._callbacks.texts()
+        store = self._callbacks.mark_store() if what != SAVE and self._is_asked(what) else None
         self._moments.append(
-            _Moment(what, figures, state, len(state.log_history), control, texts, self._model.training)
+            _Moment(what, figures, state, len(state.log_history), control, texts, self._model.training, store)
         )
 
     def forget(self) -> None:
@@ -92,10 +113,27 @@ class Unwritten:
         modes = [(module, module.training) for module in self._model.modules()]
         for moment in moments:
             self._return_to(moment.callbacks, own)
-            self._repeat(moment, save)
+            with self._undoing(moment.restore_store) if moment.restore_store else contextlib.nullcontext():
+                self._repeat(moment, save)
         self._return_to(present, own)
         for module, is_training in modes:
             module.training = is_training
+
+    @contextlib.contextmanager
+    def _undoing(self, restore_store: Callable[[], None]) -> Iterator[None]:
+        """Surrounds hooks of the script, whose writes to the weights, the rates and `store=` must count only once."""
+        trainer = self._trainer
+        return_store = self._callbacks.mark_store()
+        groups = [(group, dict(group)) for group in trainer.optimizer.param_groups]
+        weights = [(p, p.detach().to("cpu", copy=True)) for p in trainer._trained.parameters() if p.requires_grad]
+        restore_store()
+        yield
+        return_store()
+        for group, options in groups:
+            group.update(options)
+        for p, values in weights:
+            if not torch.equal(p.detach().cpu(), values):
+                p.data.copy_(values)
 
     def _return_to(self, texts: Texts, keys: set[str]) -> None:
         self._callbacks.apply({key: x for key, x in differences(self._callbacks.texts(), texts).items() if key in keys})
@@ -113,6 +151,10 @@ class Unwritten:
             if moment.what == SAVE:
                 save()
             else:
-                told = [c for c in handler.callbacks if may_write_as_leader(c, moment.what)]
+                told = [c for c in handler.callbacks if self._may_write(c, moment.what)]
+                stack.enter_context(zero_gradients(trainer) if moment.what == AFTER else contextlib.nullcontext())
                 stack.enter_context(replacing(handler, callbacks=told))
                 getattr(handler, moment.what)(trainer.args, state, moment.control, *moment.figures)
+
+    def _may_write(self, callback: Any, event: str) -> bool:
+        return self._asks_who_leads(callback, event) or event in EVENTS and not has_own_hook(callback, event)
