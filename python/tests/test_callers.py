@@ -18,8 +18,8 @@ PACE = 0.1  # the seconds of a batch, which vary by a tenth
 class Process:
     """A caller, and what happens to it. Callers of different kinds compute different results."""
 
-    def __init__(self, arrives=0.0, dies=math.inf, needs=True, pace=PACE, kind="a"):
-        self.arrives, self.dies, self.needs, self.pace, self.kind = arrives, dies, needs, pace, kind
+    def __init__(self, arrives=0.0, dies=math.inf, pace=PACE, kind="a"):
+        self.arrives, self.dies, self.pace, self.kind = arrives, dies, pace, kind
         self.notes = {}  # unread, by sender
         self.results = []
         self.computed = self.runs = 0
@@ -62,7 +62,7 @@ class World:
                 p.caller.receive([(name, batch, holder.result(batch))], p.result(0).__eq__)
 
     def drive(self, name, p):
-        p.caller = caller = Caller(name, BATCHES, p.needs, self.now)
+        p.caller = caller = Caller(name, BATCHES, self.now)
         caller.lingers = self.large
         plan = 1
         while not p.computed or not caller.is_finished(self.now):
@@ -88,19 +88,19 @@ class Callers(unittest.TestCase):
         survivors = [p for p in processes if p.dies == math.inf]
         for p in survivors:
             self.assertIsNotNone(p.finished, f"seed {seed}")
-            self.assertEqual(p.caller.results, {i: p.result(i) for i in range(1, BATCHES) if p.needs}, f"seed {seed}")
+            self.assertEqual(p.caller.results, {i: p.result(i) for i in range(1, BATCHES)}, f"seed {seed}")
         return max(p.computed for p in survivors), max(p.finished for p in survivors)
 
     def test_calm_callers_have_equal_shares(self):
-        for seed, needing in itertools.product(SEEDS, (1, 32)):
-            most, seconds = self.run_all(seed, [Process(needs=i < needing) for i in range(32)], large=needing == 1)
+        for seed in SEEDS:
+            most, seconds = self.run_all(seed, [Process() for _ in range(32)])
             self.assertLessEqual(most, 1.2 * BATCHES / 32, f"seed {seed}")
             self.assertLess(seconds, 1.4 * PACE * BATCHES / 32, f"seed {seed}")
 
     def test_deaths_late_arrivals_and_lost_posts(self):
         for seed, large in itertools.product(SEEDS, (False, True)):
             draw = random.Random(seed)
-            processes = [Process(needs=draw.random() < 0.5) for _ in range(32)]
+            processes = [Process() for _ in range(32)]
             for p in draw.sample(processes, 8):
                 p.dies = draw.uniform(0, 1.5)
             for p in draw.sample(processes, 8):
@@ -110,7 +110,7 @@ class Callers(unittest.TestCase):
 
     def test_callers_finish_however_much_is_lost(self):
         for seed, loss in itertools.product(SEEDS, (0.6, 1.0)):
-            self.run_all(seed, [Process(), Process(), Process(needs=False), Process(dies=3)], loss=loss, large=True)
+            self.run_all(seed, [Process(), Process(), Process(), Process(dies=3)], loss=loss, large=True)
 
     def test_a_lone_caller_never_waits(self):
         self.assertLess(self.run_all(0, [Process()])[1], 1.02 * PACE * BATCHES)
@@ -143,9 +143,9 @@ class Callers(unittest.TestCase):
         draw = random.Random(0)
         values = ["ff", "-1", "f" * 500, "x", None, [], {}, 1, 1e-300, -1.0, math.nan, math.inf, True]
         for _ in range(500):
-            fields = json.loads(Note(1, 2, 4, 0.1, True, False).encode())
-            fields[draw.randrange(6)] = draw.choice(values)
-            caller = Caller("a", 8, True, 0)
+            fields = json.loads(Note(1, 2, 4, 0.1, False).encode())
+            fields[draw.randrange(5)] = draw.choice(values)
+            caller = Caller("a", 8, 0)
             caller.computed({0: b""}, 1)
             caller.hear("b", json.dumps(fields)[: draw.choice([None, None, 9])], 1)
             self.assertLess(caller.plan(1), 1 << 8)

@@ -65,7 +65,6 @@ class Note(NamedTuple):
     computing: int
     lacks: int  # the batches whose results it needs and does not have
     pace: float  # the seconds of a batch in its slowest recent run
-    needs: bool  # False if it only helps
     left: bool
 
     def encode(self) -> str:
@@ -76,9 +75,9 @@ class Note(NamedTuple):
     def decode(text: str, everything: int) -> Optional["Note"]:
         """Returns another caller's note, or None if it is malformed."""
         try:
-            *sets, pace, needs, left = json.loads(text)
+            *sets, pace, left = json.loads(text)
             computed, computing, lacks = (int(batches, 16) & everything for batches in sets)
-            return Note(computed, computing, lacks, pace, bool(needs), bool(left)) if 0 <= pace < 1e6 else None
+            return Note(computed, computing, lacks, pace, bool(left)) if 0 <= pace < 1e6 else None
         except (ValueError, TypeError, RecursionError):
             return None
 
@@ -95,17 +94,17 @@ class Caller:
     """One call of an evaluation with `count` batches. It begins with batch 0, which every caller computes.
 
     Attributes:
-        results: The encoded results from batch 1 on, if this caller needs them.
+        results: The encoded results from batch 1 on.
         lingers: Whether it stays until the other callers have fetched its results.
     """
 
-    def __init__(self, name: str, count: int, needs: bool, now: float) -> None:
+    def __init__(self, name: str, count: int, now: float) -> None:
         self.name = name
         self.results: dict[int, bytes] = {}
         self.lingers = False
         self._count = count
         self._everything = (1 << count) - 1
-        self._own = Note(0, 1, self._everything if needs else 0, 0.0, needs, False)
+        self._own = Note(0, 1, self._everything, 0.0, False)
         self._peers: dict[str, _Peer] = {}
         self._began = now  # the start of the present batch
         self._progress = now  # when a batch was last computed by any caller
@@ -188,13 +187,10 @@ class Caller:
         return batches
 
     def is_finished(self, now: float) -> bool:
-        """Reports whether the caller has all that it needs, and can do nothing more for the others."""
+        """Reports whether the caller has all results, and no other waits for those that it has computed."""
         if self._own.lacks:
             return False
-        live = self._live(now)
-        if self.lingers and any(note.lacks & self._own.computed & ~1 for note in live.values()):
-            return False
-        return self._own.needs or not self._open(live) or self._overdue and not self._own.computing
+        return not (self.lingers and any(note.lacks & self._own.computed & ~1 for note in self._live(now).values()))
 
     @property
     def run(self) -> Iterator[int]:
@@ -227,8 +223,7 @@ class Caller:
         """Returns the batches that a caller lacks, and that nobody offers. A lost caller offers nothing."""
         peers = [p for name, p in self._peers.items() if name in live or p.note.left and p.agrees is not False]
         offered = _union(p.note.computed for p in peers if p.agrees or not p.note.left) | self._own.computed
-        lacking = [note.lacks for note in (self._own, *(p.note for p in peers)) if note.needs]
-        return (_union(lacking) if lacking else self._everything) & ~offered
+        return _union(note.lacks for note in (self._own, *(p.note for p in peers))) & ~offered
 
     def _steal(self, free: int, live: dict[str, Note], shares: dict[str, int], place: int) -> int:
         """Returns a run of the last batches, which this caller would finish well before their owners, or 0."""

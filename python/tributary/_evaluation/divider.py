@@ -95,7 +95,7 @@ class Divider:
         return [function(batch) for batch in loader] if results is None else list(results)
 
     def divide(self, evaluation: Evaluation) -> Optional[Iterator]:
-        """Returns the results in order, or None if the caller has to evaluate alone, or has only helped."""
+        """Returns the results in order, or None if the caller has to evaluate alone."""
         try:
             return self._divide(evaluation)
         except Undivided as reason:
@@ -108,19 +108,16 @@ class Divider:
         call = digest(self._due.version, evaluation.name, _script_lines())
         number = self._count(call)
         # A script that has asked gets the same random numbers without other processes.
-        if not (self.has_peers and self._board.open()) and not (evaluation.asked and evaluation.needs):
+        if not (self.has_peers and self._board.open()) and not evaluation.asked:
             raise Undivided(self._why_alone(None))
         work = Work(evaluation, seed_of(self._due.version, number))
         try:
-            sharing = Sharing(self._board, digest(call, number, work.describe()), work, evaluation.needs)
+            sharing = Sharing(self._board, digest(call, number, work.describe()), work)
             encoded = sharing.run(self._show_progress)
         except BaseException:
             work.undo()
             raise
         work.finish()
-        if not evaluation.needs:
-            work.undo()
-            return None
         self._report(sharing, evaluation.asked)
         return work.replay(encoded)
 

@@ -19,15 +19,15 @@ PROGRESS_EVERY = 30  # seconds
 class Sharing:
     """One call of an evaluation, among all calls with its topic."""
 
-    def __init__(self, board: Board, topic: str, work: Work, needs: bool) -> None:
-        self.caller = Caller(uuid.uuid4().hex[:16], work.count, needs, time.monotonic())
+    def __init__(self, board: Board, topic: str, work: Work) -> None:
+        self.caller = Caller(uuid.uuid4().hex[:16], work.count, time.monotonic())
         self._board = board
         self._topic = topic
         self._work = work
         self._unposted: dict[int, bytes] = {}  # the latest results, which leave with the next note
 
     def run(self, show_progress: Callable[[int, int], None]) -> dict[int, bytes]:
-        """Returns the encoded results by batch. A caller that only helps gets only that of batch 0."""
+        """Returns the encoded results by batch."""
         try:
             self._post()
             first = self._compute_first()

@@ -36,7 +36,6 @@ class Evaluation:
     name: object = None  # plain values that tell it from other evaluations
     limit: Optional[int] = None  # the most batches
     asked: bool = True  # whether the script has asked to divide it
-    needs: bool = True  # False if this process only helps
     owner: object = None  # the trainer or module whose method is the step
     ignored: Sequence[object] = ()  # objects in the owner whose changes do not count
 
