@@ -140,8 +140,9 @@ class CallbackStates:
         """Returns `new`, or `old` with its content, since the script may share that."""
         if old is new or old is None or not isinstance(old, type(new)):
             return new
-        if old is self._first_arrays.get(key) and (old.shape, old.dtype) == (new.shape, new.dtype):
-            (old.data if isinstance(old, torch.Tensor) else old)[...] = new
+        first: Any = self._first_arrays.get(key)
+        if old is first and (first.shape, first.dtype) == (new.shape, new.dtype):
+            (first.data if isinstance(first, torch.Tensor) else first)[...] = new
             return old
         if isinstance(new, (list, dict, set, collections.deque)) and id(old) not in self._places.labels:
             old.clear()

@@ -70,7 +70,9 @@ class Places:
         self._owners: dict[str, tuple[Any, Optional[set[str]]]] = {}  # with the names that count, or None for all
         self._variables: dict[str, Variable] = {}
         self._of_job = {id(x) for x in (trainer, trainer.args, *trainer.model.modules())} | self._store.ids
-        own = {k: c for k, c in by_label(trainer.callback_handler.callbacks).items() if not is_library(type(c).__module__)}
+        own = {
+            k: c for k, c in by_label(trainer.callback_handler.callbacks).items() if not is_library(type(c).__module__)
+        }
         codes = [OwnCode(callback, EVENTS) for callback in own.values()]
         functions = [f for code in codes for f in code.functions]
         classes = [kind for code in codes for kind in code.classes]

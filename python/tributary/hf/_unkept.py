@@ -16,6 +16,7 @@ from ._places import Places
 MOST_ITEMS = 256  # of a container, of which the last ones count
 DEPTH = 5
 EVERY = 16  # A write through `.data` shows only in the values, which the first checks compare, and then every 16th.
+_OF_TRAINER = (torch.optim.Optimizer, torch.utils.data.DataLoader)
 
 
 class _Seen(NamedTuple):
@@ -60,7 +61,7 @@ class UnkeptTensors:
         return ""
 
     def _has_copy(self, tensors: list, samples: list[torch.Tensor]) -> bool:
-        by_shape = collections.defaultdict(list)
+        by_shape: dict[tuple, list] = collections.defaultdict(list)
         for t, values in zip(tensors, samples):
             by_shape[t.shape] += [values] if values.unique().numel() > 1 else []
         trained = (p for p in self._model.parameters() if p.requires_grad and by_shape[p.shape] and can_sample(p))
@@ -69,12 +70,12 @@ class UnkeptTensors:
     def _tensors_in(self, x: Any, seen: set[int], depth: int) -> Iterator[Any]:
         places = self._places
         kind = type(x)
-        if id(x) in seen or id(x) in places.labels or not depth or places.is_of_job(x):
+        if id(x) in seen or id(x) in places.labels or not depth or issubclass(kind, _OF_TRAINER) or places.is_of_job(x):
             return
         seen.add(id(x))
         inner: Any = ()
         if issubclass(kind, torch.Tensor):
-            yield from [x] if can_sample(x) else []
+            yield from [x] if x.ndim and can_sample(x) else []
         elif issubclass(kind, np.ndarray):
             yield from [x] if x.size and x.dtype.kind in "biuf" else []
         elif issubclass(kind, torch.nn.Module):
@@ -91,4 +92,6 @@ def _differ(before: _Seen, now: _Seen) -> bool:
     if before is now:
         return False
     is_written = any(before.versions.get(i, version) != version for i, version in now.versions.items())
-    return is_written or len(before.samples) != len(now.samples) or not all(map(torch.equal, before.samples, now.samples))
+    return (
+        is_written or len(before.samples) != len(now.samples) or not all(map(torch.equal, before.samples, now.samples))
+    )

@@ -40,7 +40,11 @@ def _rebuilt(x: Any, function: Callable[[Any], Any]) -> Any:
 
 
 def _is_container(x: Any) -> bool:
-    return type(x) in (list, tuple, dict) or isinstance(x, (dict, collections.deque)) and type(x).__module__ == "collections"
+    return (
+        type(x) in (list, tuple, dict)
+        or isinstance(x, (dict, collections.deque))
+        and type(x).__module__ == "collections"
+    )
 
 
 class Values:
