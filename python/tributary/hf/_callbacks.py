@@ -120,14 +120,14 @@ class CallbackStates:
         matters = trainer._leads or not trainer._is_rerun
         for key, text in changes.items():
             try:
-                self._apply(key, text, matters)
+                self._put(key, text, matters)
             except Lacking as reason:
                 if matters:
                     trainer._refuse(UNSTORED, f"job {trainer.job!r}: this process cannot restore {key}, as {reason}")
         labels = {key.partition(".")[0] for key in changes}
         return [c for label, c in by_label(trainer.callback_handler.callbacks).items() if label in labels]
 
-    def _apply(self, key: str, text: Optional[str], waits: bool) -> None:
+    def _put(self, key: str, text: Optional[str], waits: bool) -> None:
         places = self._places
         if (callback := self._exporting().get(key)) is not None:
             vars(callback).update(self._values.value(key, text, waits) if text else {})
