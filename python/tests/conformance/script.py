@@ -227,6 +227,8 @@ def hf():
         eval_steps=c["every"], eval_on_start=c["eval_on_start"], save_strategy=c["save"], save_steps=c["every"],
         save_total_limit=c["limit"], load_best_model_at_end=c["best"], disable_tqdm=not c["bar"], dataloader_drop_last=c["drop_last"],
         metric_for_best_model=None if c["eval"] == "no" else "score",
+        # A rerun on another disk lacks the state of an optimizer in the workers, and its refusal recommends this.
+        save_only_model=bool(c.get("gradients")) and c["disks"] == "local",
         train_sampling_strategy="sequential" if c["data"] == "ordered" else "random")
     subclasses = {"penalty": Penalty, "logging": Logging, "seq2seq": transformers.Seq2SeqTrainer}
     cls = subclasses.get(c["subclass"], transformers.Trainer)
