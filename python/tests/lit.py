@@ -14,6 +14,10 @@ torch.set_num_threads(1)
 X = torch.randn(56, 4, generator=torch.Generator().manual_seed(0))
 
 
+class Record(list):
+    """A list that the job does not keep, and so has what one process has done."""
+
+
 class Shuffle:
     """A sampler whose order follows the epoch, and so is the same with and without a job."""
 
@@ -36,7 +40,7 @@ class Module(pl.LightningModule):
         super().__init__()
         torch.manual_seed(0)
         self.net = torch.nn.Sequential(torch.nn.Linear(4, 8), torch.nn.Tanh(), torch.nn.Dropout(dropout), torch.nn.Linear(8, 1))
-        self.batch, self.plateau, self.at, self.validated = batch, plateau, at, []
+        self.batch, self.plateau, self.at, self.validated = batch, plateau, at, Record()
 
     def train_dataloader(self):
         return torch.utils.data.DataLoader(X, self.batch, **{"shuffle": True} if self.net[2].p else {"sampler": Shuffle()})

@@ -16,9 +16,8 @@ from conformance.runs import Event, Run, Runner
 
 HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("transformers", "accelerate", "pytorch_lightning", "rich")))
 DRAWN_SEEDS = range(200 if SOAK else 12 if LONG else 0)
-# Under DDP, the last figures would also have the other rank's batch of that step.
-WITHIN_A_STEP = {"accumulate": 3, "ask": "stop", "ask_in": "on_train_batch_start", "min_epochs": None, "patience": 0, "sync_dist": False,
-                 "metrics": None, "disks": "shared"}
+WITHIN_A_STEP = {"accumulate": 3, "ask": "stop", "ask_in": "on_train_batch_start", "min_epochs": None, "patience": 0, "sync_dist": True,
+                 "metrics": "logged", "steers_in": None, "disks": "shared"}
 
 # If a process that does not lead had the claim, the one that may lead would not get it, and neither would save.
 CLAIMS_ONLY_TO_LEAD = """
@@ -68,6 +67,8 @@ class Seeds(unittest.TestCase):
         """Returns the runs of a seed. `fixed` has the options that the test needs."""
         if any(isinstance(failure, Failure) for failure in failures) and name.startswith("hf"):
             fixed = {"disks": "shared", "gradients": None, "remembers": None, **fixed}
+        if any(isinstance(failure, Failure) for failure in failures) and name.startswith("lightning"):
+            fixed = {"unsynced": False, **fixed}
         runs = dict(make_runs(self.runner, self.folder(), name, failures, **fixed))
         for label, differences in unaccepted(runs).items():
             self.fail("\n".join([f"{name} {label} {runs[label].failure}", *map(str, differences), runs[label].log]))
@@ -140,6 +141,11 @@ class Seeds(unittest.TestCase):
                    disks="local", loader="unshuffled", sync_dist=True, metrics="computed", steers_in="on_train_epoch_end", save="best", top=1,
                    last=False, monitor="score", batches=4, accumulate=1, epochs=3, max_steps=-1, limit_batches=1.0, patience=0, ask=None,
                    logger="csv", val_epochs=1, val_interval=1.0, test=True)
+
+    def test_lightning_monitors_the_share_of_each_rank(self):
+        self.check("lightning:3", Failure("stay away", "on_validation_end", 4, True), unsynced=True, monitor="score", carries=True,
+                   disks="shared", subclass="module", save="best", batches=4, accumulate=1, epochs=3, max_steps=-1, limit_batches=1.0,
+                   patience=2, ask=None, val_epochs=1, val_interval=2, test=True)
 
     def test_lightning_stops_despite_ctrl_c_and_the_stop_command(self):
         runs = self.check("lightning:168", Failure("SIGINT", "on_validation_end", 4, True), Failure("stop", "on_validation_end", 4, True),

@@ -572,7 +572,7 @@ class Lightning(SameBits, Forked):
                 with self.assertLogs("tributary") as logs:
                     tributary.lightning.adopt(evaluating.lightning_trainer(), divide_evaluation=True, **options).validate(module, loader(1))
                 self.assertIn(reason, logs.output[0])
-                self.assertEqual(module.count, BATCHES)
+                self.assertEqual(module.count, (BATCHES + 1) // (1 if isinstance(module, Running) else 2))  # Each rank has a short batch.
 
         self.fork(1, script)
 

@@ -197,7 +197,7 @@ class Lightning(Launch):
     def test_a_loaded_timer_does_not_add_its_own_time(self):
         timer = lit.pl.callbacks.Timer()
         trainer = lit.trainer(self.dir, callbacks=[timer])
-        kept = tributary.lightning._kept.KeptState(trainer, [timer], mock.Mock(save_plateaus=dict), mock.Mock(state_dict=dict))
+        kept = tributary.lightning._kept.KeptState(trainer, [timer], mock.Mock(save_plateaus=dict), mock.Mock(state_dict=dict), {})
         with mock.patch("time.monotonic", return_value=0) as now:
             timer.on_train_start(trainer, None)
             now.return_value = 100

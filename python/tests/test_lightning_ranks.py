@@ -40,7 +40,7 @@ if HAS_LIGHTNING:
         def __init__(self, each=lambda module, x: None, crash=None, **metrics):
             super().__init__()
             self.weight = torch.nn.Parameter(torch.zeros(1))
-            self.each, self.crash, self.seen = each, crash, []
+            self.each, self.crash, self.seen = each, crash, lit.Record()
             for name, metric in metrics.items():
                 setattr(self, name, metric)
 
@@ -84,13 +84,13 @@ class Ranks(Launch):
         self.enterContext(warnings.catch_warnings(action="ignore"))
         self.enterContext(logged())
 
-    def fit(self, module, job, loader=None, seed=0, store=None, **changes):
+    def fit(self, module, job, loader=None, seed=0, store=None, held_out=None, divides=False, **changes):
         torch.manual_seed(seed)
         options = {"max_epochs": 1, "accumulate_grad_batches": 1, "callbacks": [], "logger": False, "enable_checkpointing": False,
                    "use_distributed_sampler": True, "limit_val_batches": 0, **changes}
-        trainer = tributary.lightning.adopt(lit.trainer(self.dir / job, **options), job, ranks=2, store=store)
+        trainer = tributary.lightning.adopt(lit.trainer(self.dir / job, **options), job, ranks=2, store=store, divide_evaluation=divides)
         with contextlib.suppress(MemoryError):
-            trainer.fit(module, loader or DataLoader(VALUES, 4), DataLoader(VALUES, 23))
+            trainer.fit(module, loader or DataLoader(VALUES, 4), held_out or DataLoader(VALUES, 23))
         return trainer
 
     def seen(self, job, loader=None, **changes):
@@ -145,6 +145,128 @@ class Ranks(Launch):
             torch.testing.assert_close(torch.tensor([float(row[name]) for row in rows if row[name]]), want, msg=name)
         self.assertEqual([len(before[step]) for step in (0, 1, 3, 5)], [1] * 4)
         self.assertEqual(module.ever.compute().flatten().tolist(), batches.flatten().tolist())
+
+    def test_a_validation_has_the_figures_of_rank_zero(self):
+        class Validated(Module):
+            def validation_step(self, x, index, dataloader_idx):
+                self.log("own", x.mean() + index)
+                self.log("all", x.mean() + index, sync_dist=True)
+                self.total.update(x)
+                self.outputs.append(x)
+
+            def on_validation_epoch_end(self):
+                most = torch.cat(self.outputs).max()
+                self.log("own most", most)
+                self.log("mean most", most, sync_dist=True)
+                self.log("total", self.total.compute())
+                self.total.reset()
+                self.outputs.clear()
+
+        class Gathering(Validated):
+            def on_validation_epoch_end(self):
+                self.log("most", self.all_gather(torch.cat(self.outputs)).max())
+
+        def figures(kind, job, **options):
+            module = kind(total=torchmetrics.SumMetric(), outputs=[])
+            trainer = self.fit(module, job, held_out=[DataLoader(VALUES, 4), DataLoader(VALUES[:8], 4)], limit_val_batches=2, **options)
+            return {name: float(x) for name, x in trainer.callback_metrics.items()}
+
+        first, second = VALUES[:16], VALUES[:8]  # Each rank has two batches of the first loader, and one of the second.
+        want = {"own/dataloader_idx_0": first[::2].mean() + 0.5, "own/dataloader_idx_1": second[::2].mean(),
+                "all/dataloader_idx_0": first.mean() + 0.5, "all/dataloader_idx_1": second.mean(),
+                "own most": 14**2, "mean most": (14**2 + 15**2) / 2, "total": first.sum() + second.sum()}
+        for divides in False, True:
+            self.assertEqual(figures(Validated, f"validated-{divides}", divides=divides), {name: float(x) for name, x in want.items()})
+        self.assertEqual(figures(Gathering, "gathered")["most"], 15**2)
+        describe = job_queries.describe
+        with mock.patch.object(job_queries, "describe", lambda *args: describe(*args)._replace(seed=None)):
+            self.assertEqual(figures(Validated, "validated-False", max_epochs=2)["own/dataloader_idx_0"], VALUES[:8].mean() + 0.5)
+
+    def test_any_rank_stops_and_all_ranks_choose_a_checkpoint(self):
+        """Rank 0 improves in every epoch, and rank 1 only until the second. The second job monitors the training."""
+        def score(module, rank):
+            module.log("score", abs(module.current_epoch - 1.0) if rank else -1.0 * module.current_epoch, on_step=False, on_epoch=True)
+
+        class Validated(Module):
+            def validation_step(self, x):
+                score(self, int(x[0]))
+
+        def in_training(module, x):
+            score(module, x.flatten().tolist() in batches_of_ddp(1, module.current_epoch))
+
+        for job, kind, each, validates in ("validated", Validated, lambda *_: None, 1), ("trained", Module, in_training, 0):
+            for crash in 10, None:
+                saver, stopper = lit.pl.callbacks.ModelCheckpoint(monitor="score"), lit.pl.callbacks.EarlyStopping("score", patience=2)
+                trainer = self.fit(kind(each, crash), f"any-{job}", max_epochs=9, limit_val_batches=validates, enable_checkpointing=True,
+                                   callbacks=[saver, stopper])
+            self.assertEqual((trainer.global_step, os.path.basename(saver.best_model_path)), (12, "epoch=1-step=6.ckpt"))
+
+    def test_a_hook_that_steers_by_one_ranks_figure_is_refused(self):
+        class Steered(Module):
+            scale, step = 1.0, 0
+
+            def training_step(self, x):
+                self.log("all", x.mean(), sync_dist=True)
+                self.log("own", x.mean())
+                return self.scale * super().training_step(x)
+
+        class Early(Steered):
+            def on_train_batch_end(self, *_):
+                if self.global_step != self.step or not self.follows:
+                    self.step, self.scale = self.global_step, 1 / float(self.trainer.callback_metrics["all"])
+
+        class Late(Steered):
+            def on_train_epoch_end(self):
+                self.scale = 1 / float(self.trainer.callback_metrics["all" if self.follows else "own"])
+
+        class ByBatch(Steered):
+            def on_train_batch_end(self, outputs, *_):
+                self.last = float(outputs["loss"])
+                self.scale = self.scale if self.follows else 1 / self.last
+
+        class Gathering(Steered):
+            def on_after_backward(self):
+                self.shown = self.trainer.callback_metrics["all"] if self.follows else self.all_gather(self.weight.grad)
+
+        for kind, text in {Early: "acts on 'all' before the step's update", Late: "sets self.scale, .* by 'own', which differs by rank",
+                           ByBatch: "sets self.scale, .* from one rank's batch", Gathering: "all_gather in a training batch"}.items():
+            with self.subTest(text):
+                with self.assertRaisesRegex(tributary.Refused, text):
+                    self.fit(kind(follows=False), f"steers-{kind.__name__}", accumulate_grad_batches=2)
+                self.assertEqual(self.fit(kind(follows=True), f"follows-{kind.__name__}", accumulate_grad_batches=2).global_step, 2)
+
+    def test_attributes_follow_their_rank_also_through_a_restart(self):
+        class Remembering(Module):
+            is_late = is_ready = False
+
+            def on_train_epoch_end(self):
+                self.is_late = self.is_late or self.current_epoch == 0
+                self.epochs.append(self.current_epoch)
+
+            def on_train_batch_start(self, x, _):
+                if not self.is_ready:
+                    self.register_forward_hook(print)
+                    self.is_ready = True
+                self.total.add_(x.sum())
+
+        def each(module, x):
+            totals[module.global_step].add(float(module.total))
+
+        for crash in 4, None:
+            totals = collections.defaultdict(set)
+            self.fit(module := Remembering(each, crash, total=torch.zeros(()), epochs=[]), "attributes", max_epochs=2)
+        self.assertEqual(totals[5], {sum(sum(batches_of_ddp(rank, 0) + batches_of_ddp(rank, 1), [])) for rank in (0, 1)})
+        self.assertEqual((module.epochs, module.is_late, len(module._forward_hooks)), ([0, 1], True, 1))
+
+    def test_a_large_tensor_that_steps_carry_needs_a_buffer(self):
+        class Carrying(Module):
+            def on_train_batch_start(self, *_):
+                self.bank += 1
+
+        with self.assertRaisesRegex(tributary.Refused, "each step computes self.bank"):
+            self.fit(Carrying(bank=torch.zeros(2000)), "bank", max_epochs=2)
+        (module := Carrying()).register_buffer("bank", torch.zeros(2000))
+        self.assertEqual(self.fit(module, "buffer", max_epochs=2).global_step, 6)
 
     def test_a_step_without_a_reader_waits_for_no_other_rank(self):
         module = Module(lambda module, x: module.log("mean", x.mean(), sync_dist=True, prog_bar=True))

@@ -1,6 +1,6 @@
 """The differences that we accept. The manual's page is generated from this table.
 
-Add a row only if a warning reports the difference, or if it cannot change a model, a decision to stop or a saved result.
+Add a row only if it cannot change a model, a decision to stop, or a saved or monitored figure.
 """
 
 import textwrap
@@ -43,11 +43,21 @@ def further_entries(d, run):
     if d.kind != "reads":
         return d.place in ("rng_state.pth", "rng_state_N.pth")
     in_optimizer = d.place == "optimizer.pt" or d.field[0] == "optimizer_states"
+    if d.field[0] == "callbacks":
+        return d.field[-1] == "tributary"
     return in_optimizer and (d.field[-1] == "tributary" or d.want is None and d.field[-1] in ("step", "initial_lr"))
 
 
-def whole_validation(d, run):
-    return d.field[:1] == ("val_progress",) or not run.failure and d.kind == "adds" and d.place in EVALUATION_BATCH_HOOKS
+def other_shares(d, run):
+    if d.field[:1] == ("val_progress",):
+        return True
+    hooks = EVALUATION_BATCH_HOOKS | {"module.on_validation_epoch_end"}
+    return d.role in ("leader", "other") and d.place in hooks and d.kind == "adds"
+
+
+def stop_within_a_step(d, run):
+    asks = (run.options["ask"], run.options["ask_in"]) == ("stop", "on_train_batch_start")
+    return asks and (d.role, d.kind) == ("leader", "adds") and d.place in BATCH_HOOKS and d.step == run.trace_of(True)[-1].step
 
 
 def late_resets(d, run):
@@ -65,7 +75,7 @@ def figures_of_a_lost_step(d, run):
 
 
 def leaders_metrics(d, run):
-    is_of_one_rank = d.field[-1:] == ("total_step",) or not run.options["sync_dist"]
+    is_of_one_rank = d.field[-1:] in (("total_step",), ("share",)) or not run.options["sync_dist"] or run.options["unsynced"] and d.field[-1:] in (("test",), ("test_epoch",))
     is_other_rank = d.role == "other" and d.place in FINAL_HOOKS["lightning"] or d.role == "survivor" and d.place in BATCH_HOOKS
     return is_other_rank and d.field[:1] == ("metrics",) and is_of_one_rank
 
@@ -186,7 +196,7 @@ ROWS = [
         "The other processes learn of an early stop only when they send their next gradient. They run the hooks of that "
         "step, and the job drops the gradient. Then they end the epoch."),
     Row("", hooks_of_ranks, "A process that serves several ranks, as after a failure, runs the hooks of a batch once for each rank, "
-        "each time from the same state of the callbacks."),
+        "each time from the state of the callbacks with which the step began."),
     Row("", restarted,
         "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
@@ -210,18 +220,22 @@ ROWS = [
     Row("hf", leaders_loss, "The other processes return the leader's `train_loss`, which is the one that is saved."),
     Row("hf", on_another_disk,
         "With local disks, a checkpoint other than the best, like a file of your own, stays on the machine that has written it."),
-    Row("lightning", whole_validation,
-        "Validation and test data are not padded or divided by a sampler, so hooks and counters see every batch once."),
+    Row("lightning", other_shares,
+        "Every process validates and tests as DDP's rank 0, but the shares of the ranks are not padded. It first runs the "
+        "script's hooks for the other ranks' batches, and those that log what these have collected. There, "
+        "`is_global_zero` is false, and changes to the script's objects are undone."),
+    Row("lightning", stop_within_a_step,
+        "If the training stops between two accumulated batches, the leader runs the other ranks' batches of that step in the "
+        "same way, so that the last figures have them."),
     Row("lightning", unpushed_figures,
         "A number with `sync_dist=True` covers all ranks from the step's update on. Earlier hooks of that step see their own "
-        "rank's number, and so does the progress bar. If a hook stops the training between two accumulated batches, the last "
-        "figures lack the other ranks' batches of that step."),
+        "rank's number, and so does the progress bar. A hook that stops, logs or steers the training by it is refused."),
     Row("lightning", figures_of_a_lost_step,
         "The hooks that end a step which a failed server has just lost may see the figures of one rank. They neither save "
         "a checkpoint nor stop the training, and run again."),
     Row("lightning", leaders_metrics,
         "A metric without `sync_dist` is rank 0's in all processes after `fit`. After a failure, the hooks of another rank's "
-        "batch may also see rank 0's value of the last epoch."),
+        "batch may also see rank 0's value of the last epoch. A hook that steers the loss by such a metric is refused."),
     Row("lightning", on_its_own_disk,
         "With local disks, each machine prepares the data, and a checkpoint other than the best stays where it was written. "
         "A process that neither trains nor leads, and starts when the others have left, lacks the best one too."),

@@ -47,8 +47,8 @@ def _calls(trace):
 
 
 def _of_role(trace):
-    """Leaves out prepare_data, which either process may call."""
-    return [event for event in trace if event.hook != "prepare_data"]
+    """Leaves out prepare_data, which either process may call, and the hooks that a process runs for another rank."""
+    return [event for event in trace if event.hook != "prepare_data" and "stands_in" not in event.reads]
 
 
 def _reads(role, want, got):
@@ -92,6 +92,7 @@ def against_ddp(ddp, run):
     yield from _errors(run)
     for role, leads in ("leader", True), ("other", False):
         want, got = (_of_role(x.trace_of(leads)) for x in (ddp, run))
+        yield from (Difference(role, "adds", event.hook, event.step) for event in run.trace_of(leads) if "stands_in" in event.reads)
         wanted, seen = collections.Counter(_calls(want)), collections.Counter(_calls(got))
         yield from (Difference(role, "lacks", *call) for call in wanted - seen)
         yield from (Difference(role, "adds", *call) for call in seen - wanted)
@@ -127,7 +128,7 @@ def against_undisturbed(undisturbed, run):
             own = collections.Counter(_calls(trace))
             yield from (Difference(role, "repeats", *call) for call in own - (first | second))
             yield from (Difference(role, "lacks", *call) for call in (first & second) - own)
-        for event in trace:
+        for event in (event for event in trace if "stands_in" not in event.reads):
             alike = [x for x in known[event.hook, event.step] if event.hook != "result" or x.leads == event.leads]
             yield from min((_reads(role, x, event) for x in alike), key=_distance, default=[])
             if event.hook == "result" and not alike:

@@ -78,6 +78,8 @@ OPTIONS = {
         "metrics": [None, "logged", "computed"],
         "monitor": ["score", "score", "loss"],
         "steers_in": [None, "on_train_batch_end", "on_train_epoch_end", "on_validation_end"],
+        "unsynced": [False, True],
+        "carries": [False, True],
     },
 }
 FAILURES = [
@@ -125,7 +127,10 @@ def configuration(name, **fixed):
         every = c["val_interval"] if isinstance(c["val_interval"], int) else max(1, int(batches * c["val_interval"]))
         if every % c["accumulate"] and every != batches:  # A job refuses a validation within a step.
             c["val_interval"] = c["accumulate"] if c["accumulate"] <= batches else 1.0
-        c["monitor"] = c["monitor"] if c["sync_dist"] else "score"  # DDP's processes would disagree.
+        if c["unsynced"]:  # With a further checkpoint, DDP's processes would disagree about the best one.
+            c.update(monitor=c["monitor"].replace("score", "share"), top=1)
+        elif not c["sync_dist"]:
+            c["monitor"] = "score"
     return c
 
 
@@ -133,7 +138,7 @@ def failure(name, number, undisturbed):
     """Draws a hook of the run without failures and then one of its calls, so that rare hooks are hit as often as others."""
     r = random.Random(f"{name} failure {number}")
     how, leads = r.choice(FAILURES)
-    events = undisturbed.trace_of(leads)
+    events = [event for event in undisturbed.trace_of(leads) if "stands_in" not in event.reads]
     hook = r.choice(sorted({event.hook for event in events}))
     event = r.choice([event for event in events if event.hook == hook])
     return Failure(how, hook, event.step, event.leads)

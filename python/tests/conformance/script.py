@@ -1,5 +1,7 @@
 """A user's script. It reads draw.json, records every hook in a file of its process, and suffers the drawn failure."""
 
+import contextlib
+import functools
 import json
 import operator
 import os
@@ -62,8 +64,17 @@ def record(hook, step, leads, **reads):
         print(json.dumps([hook, step, leads, reads], default=float), file=file)
     if HAS_OWN_DISK and hook == "result" and leads:
         (RUN / "last disk").write_text(DISK.name)
-    if c["failure"] and c["failure"][1:] == [hook, step, leads] and not (RUN / "hit").exists():
+    if c["failure"] and c["failure"][1:] == [hook, step, leads] and "stands_in" not in reads and not (RUN / "hit").exists():
         fail(c["failure"][0])
+
+
+@contextlib.contextmanager
+def standing_in(own, *args):
+    """Marks the hooks that a process runs for another rank. The mark is no variable, since those are restored."""
+    os.environ["STANDS_IN"] = "1"
+    with own(*args):
+        yield
+    del os.environ["STANDS_IN"]
 
 
 def loss_of(x):
@@ -264,7 +275,11 @@ def lightning():
         record(name, trainer.global_step, trainer.is_global_zero, epoch=trainer.current_epoch, stop=trainer.should_stop,
                training=model.training, last_batch=trainer.is_last_batch, metrics=dict(trainer.callback_metrics),
                rate=trainer.optimizers[0].param_groups[0]["lr"] if trainer.optimizers else None,
-               best=saver and os.path.relpath(saver.best_model_path or "."), counted=recorder.state_dict())
+               best=saver and os.path.relpath(saver.best_model_path or "."), counted=recorder.state_dict(), **({"stands_in": True} if "STANDS_IN" in os.environ else {}))
+
+    def share_of(x):
+        """Returns a score that depends on the batch, and not on rounding."""
+        return c["curve"][(trainer.global_step + int(100 * x[0, 0].abs())) % 40]
 
     class Data(pl.LightningDataModule):
         def prepare_data(self):
@@ -278,7 +293,7 @@ def lightning():
             return DataLoader(X[:c["examples"]], 4, **order)
 
         def val_dataloader(self):
-            return DataLoader(held_out[:1].repeat(8, 1), 4)
+            return DataLoader(X[-12:], 4)
 
     class Model(pl.LightningModule):
         def __init__(self):
@@ -288,9 +303,13 @@ def lightning():
             self.fit = torchmetrics.MetricCollection([torchmetrics.PearsonCorrCoef(), torchmetrics.SpearmanCorrCoef()])
             self.scale = 1.0
             self.ever = torchmetrics.MeanMetric()
+            self.level = torch.zeros(())
 
         def training_step(self, x, _):
             loss = self.scale * steering.scale * loss_of(x)
+            if c["carries"]:  # Each rank has its own.
+                self.level = 0.5 * self.level + x.abs().mean()
+                loss = loss / (1 + self.level)
             self.log("loss", loss, on_step=True, on_epoch=True, sync_dist=c["sync_dist"])
             self.log("most", x.max(), on_step=False, on_epoch=True, sync_dist=c["sync_dist"], reduce_fx="max")
             if c["metrics"] == "logged":
@@ -303,9 +322,10 @@ def lightning():
 
         def validation_step(self, x, _):
             self.log_dict({"val": loss_of(x), "score": c["curve"][self.global_step]}, sync_dist=True)
+            self.log("share", share_of(x))
 
         def test_step(self, x, _):
-            self.log("test", loss_of(x), sync_dist=True)
+            self.log("test", loss_of(x), sync_dist=not c["unsynced"], on_step=True, on_epoch=True)
 
         def configure_optimizers(self):
             optimizer = torch.optim.SGD(self.parameters(), 0.05, 0.5)
@@ -324,11 +344,13 @@ def lightning():
             self.outputs = []
 
         def validation_step(self, x, _):
-            self.outputs.append(loss_of(x))
+            self.outputs.append((loss_of(x), share_of(x)))
 
         def on_validation_epoch_end(self):
             see("module.on_validation_epoch_end")
-            self.log_dict({"val": torch.stack(self.outputs).mean(), "score": c["curve"][self.global_step]}, sync_dist=True)
+            losses, shares = zip(*self.outputs)
+            self.log("share", sum(shares))
+            self.log_dict({"val": torch.stack(losses).max(), "score": c["curve"][self.global_step]}, sync_dist=True)
             self.outputs.clear()
 
         def on_train_epoch_end(self):
@@ -431,6 +453,7 @@ def lightning():
         if HAS_OWN_DISK:  # A process would find the folder of another one, which it cannot on another machine.
             tributary.lightning._fit.job_folder = lambda trainer, *_: tributary.lightning._fit.own_folder(trainer)
             tributary.lightning._state._seen_from_here = lambda saved, _: saved
+        tributary.lightning._fit.as_rank = functools.partial(standing_in, tributary.lightning._fit.as_rank)
         tributary.lightning.adopt(trainer, **JOB_OPTIONS)
     model = Collecting() if c["subclass"] == "module" else Model()
     data = Data()

@@ -53,9 +53,7 @@ def adopt(
         raise Invalid(
             f"adopt() takes no {name}=: the job's length, clipping and schedule are those of the Trainer and its module"
         )
-    fit = Fit(trainer, job_name(job), ranks, seed, options)
-    if divide_evaluation:
-        fit.divide_evaluation()
+    Fit(trainer, job_name(job), ranks, seed, divide_evaluation, options)
     return trainer
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from .._frameworks.contract import Contract
 
+RESULT = "trainer.connectors.logger_connector.result"
 # The loops are private classes, so all of their members that the adapter uses are listed.
 CONTRACT = Contract(
     "tributary.lightning",
@@ -23,6 +24,7 @@ CONTRACT = Contract(
         "_data_connector": ("prepare_data",),
         "_logger_connector": (
             "_callback_metrics",
+            "_current_fx",
             "_first_loop_iter",
             "_logged_metrics",
             "_progress_bar_metrics",
@@ -61,19 +63,25 @@ CONTRACT = Contract(
             "update_lr_schedulers",
             "val_loop",
         ),
-        "val_loop": ("on_run_end", "on_run_start", "run"),
+        "val_loop": ("_combined_loader", "_evaluation_step", "_is_sequential", "_max_batches", "_on_evaluation_epoch_end", "_results", "_seen_batches_per_dataloader", "_stage", "batch_progress", "max_batches", "on_run_end", "on_run_start", "reset", "run", "setup_data", ),
+        "CombinedLoader": ("_flattened",),
+        "EarlyStopping": ("_evaluate_stopping_criteria", "best_score", "wait_count"),
+        "loops.evaluation_loop": ("_parse_num_batches",),
+        RESULT: ("_distributed_is_initialized",),
         "ModelCheckpoint": (
+            "_every_n_train_steps",
             "_fs",
             "_last_checkpoint_saved",
             "_last_global_step_saved",
             "best_k_models",
+            "check_monitor_top_k",
             "current_score",
             "file_exists",
         ),
         "LightningModule": ("_current_fx_name",),
         "Timer": ("_offset", "time_elapsed"),
         "ExperimentWriter": ("_check_log_dir_exists", "metrics_file_path", "metrics_keys"),
-        "_ResultCollection": ("batch", "metrics", "update_metrics"),
+        "_ResultCollection": ("_forked_name", "batch", "dataloader_idx", "metrics", "update_metrics", "valid_items"),
         "_ResultMetric": ("_forward_cache", "cumulated_batch_size", "has_reset", "is_tensor", "meta", "value"),
         "Metric": ("_cache", "_computed", "_defaults", "_is_synced", "_reductions", "_update_count", "metric_state"),
         "loggers.utilities": ("_log_hyperparams",),
@@ -86,19 +94,8 @@ EVALUATION = Contract(
     oldest=CONTRACT.oldest,
     newest=CONTRACT.newest,
     names={
-        "test_loop": (
-            "_build_kwargs",
-            "_build_step_args_from_hook_kwargs",
-            "_combined_loader",
-            "_evaluation_step",
-            "_is_sequential",
-            "_results",
-            "max_batches",
-            "num_dataloaders",
-            "reset",
-        ),
+        "test_loop": ("_build_kwargs", "_build_step_args_from_hook_kwargs", "num_dataloaders"),
         "LightningModule": ("_on_before_batch_transfer",),
-        "CombinedLoader": ("_flattened",),
         "Metric": ("_forward_cache",),
         "MetricCollection": ("_enable_compute_groups", "_groups_checked"),
     },
@@ -120,13 +117,15 @@ def check_lightning(trainer: Any) -> None:
     owners: dict[str, object] = {label: None if part is None else type(part) for label, part in parts.items()}
     for module, names in (
         (package, ("LightningModule",)),
-        (f"{package}.callbacks", ("ModelCheckpoint", "Timer")),
+        (f"{package}.callbacks", ("EarlyStopping", "ModelCheckpoint", "Timer")),
+        (f"{package}.utilities", ("CombinedLoader",)),
         (f"{package}.loggers.csv_logs", ("ExperimentWriter",)),
-        (f"{package}.trainer.connectors.logger_connector.result", ("_ResultCollection", "_ResultMetric")),
+        (f"{package}.{RESULT}", ("_ResultCollection", "_ResultMetric")),
         ("torchmetrics", ("Metric",)),
     ):
         owners.update({name: getattr(sys.modules.get(module), name, None) for name in names})
-    owners.update({name: sys.modules.get(f"{package}.{name}") for name in ("loggers.utilities", "trainer.call")})
+    modules = "loggers.utilities", "loops.evaluation_loop", "trainer.call", RESULT
+    owners.update({name: sys.modules.get(f"{package}.{name}") for name in modules})
     CONTRACT.check(package.partition(".")[0], owners)
     if not sys.modules[package].__version__.startswith("2.5."):
         DEFERRED_SAVES.check(package.partition(".")[0], owners)
@@ -135,6 +134,6 @@ def check_lightning(trainer: Any) -> None:
 def check_evaluation(trainer: Any) -> None:
     """As `check_lightning`, for the names that a divided evaluation needs."""
     package, metrics = sys.modules[package_of(trainer)], sys.modules["torchmetrics"]
-    owners = (package.LightningModule, package.utilities.CombinedLoader, metrics.Metric, metrics.MetricCollection)
+    owners = (package.LightningModule, metrics.Metric, metrics.MetricCollection)
     classes = {"test_loop": type(trainer.test_loop), **{cls.__name__: cls for cls in owners}}
     EVALUATION.check(package.__name__.partition(".")[0], classes)

@@ -29,7 +29,7 @@ def _nothing(*args: Any, **kwargs: Any) -> None:
 
 
 class DividedLoop:
-    """Overrides two methods of one of Lightning's evaluation loops."""
+    """Overrides the step of one of Lightning's evaluation loops."""
 
     def __init__(self, loop: Any, divider: Callable[[], Divider]) -> None:
         self._loop = loop
@@ -40,18 +40,19 @@ class DividedLoop:
     def _stage(self) -> str:
         return "test" if self._trainer.testing else "validation"
 
-    def reset(self, own: Callable) -> None:
-        """Gives the loop stand-ins for its loaders, which evaluate when it asks for their first batch."""
-        combined = self._loop._combined_loader
-        loaders = combined.flattened
+    def stand_ins(self, loaders: list, places: list[list]) -> list:
+        """Returns stand-ins for the loaders, which evaluate when they are asked for their first batch.
+
+        If the loaders have the shares of ranks, `places` has the rank and the index of each of their batches.
+        """
+        self._places = places
         try:
             if not self._trainer.sanity_checking:
                 self._check(loaders)
-                loaders = [StandIn(x, functools.partial(self._batches, k, x)) for k, x in enumerate(loaders)]
+                return [StandIn(x, functools.partial(self._batches, k, x)) for k, x in enumerate(loaders)]
         except Undivided as reason:
             self._divider().explain(reason, asked=True)
-        with replacing(combined, _flattened=loaders):
-            own()
+        return loaders
 
     def _check(self, loaders: list) -> None:
         trainer = self._trainer
@@ -69,13 +70,13 @@ class DividedLoop:
     def _batches(self, index: int, loader: Any) -> Iterator:
         module = self._trainer.lightning_module
         self._metrics = Metrics(module)
-        self._logged = LoggedValues(module, self._loop._results, package_of(self._trainer))
+        self._logged: Optional[LoggedValues] = None
         evaluation = Evaluation(
             functools.partial(self._record, index),
             loader,
             module,
             name=(self._stage, index),
-            limit=int(self._loop.max_batches[index]),
+            limit=None if self._places else int(self._loop.max_batches[index]),
             owner=module,
             ignored=self._metrics.parts,
         )
@@ -90,6 +91,7 @@ class DividedLoop:
         batch = module._on_before_batch_transfer(batch, dataloader_idx=index)
         batch = trainer.strategy.batch_to_device(batch, dataloader_idx=index)
         hook = f"{self._stage}_step"
+        number = self._places[index][number][1] if self._places else number
         named = loop._build_kwargs(batch, number, index if loop.num_dataloaders > 1 else None)
         events: list = []
 
@@ -124,6 +126,8 @@ class DividedLoop:
                     own(None, *args)
 
     def _replay(self, events: _Events) -> None:
+        if self._logged is None or self._logged.results is not self._loop._results:  # Each rank has its own.
+            self._logged = LoggedValues(self._trainer.lightning_module, self._loop._results, package_of(self._trainer))
         with self._trainer.precision_plugin.forward_context():
             for kind, name, *fields in events:
                 if kind != "log":

@@ -32,11 +32,18 @@ def _too_large(name: str) -> str:
     )
 
 
+def _names_of(result: Any) -> tuple[str, str, str]:
+    """Returns the name of a logged number, and those of its value for a batch and for an epoch."""
+    return result.meta.name, result.meta.forked_name(True), result.meta.forked_name(False)
+
+
 class Figures:
     """Shows the figures of one rank at a time in the trainer and its metrics. All steps are those of the job.
 
     Attributes:
         is_partial: Whether the job has gone back, and so lacked the notes for the figures of this step.
+        logs: The number of values that training batches have logged.
+        shown: Turns `callback_metrics` into what a hook gets.
     """
 
     def __init__(self, trainer: Any, opt: Optimizer, job: JobState, epoch_steps: int) -> None:
@@ -59,7 +66,15 @@ class Figures:
         self._resets: dict[str, int] = {}  # by metric, the step before which a hook has reset it
         self._earlier_resets: dict[str, int] = {}  # those before a repetition, which skips the hooks that have run
         self._in_forward = False
+        self._has_all_batches = False  # whether this process has computed the other ranks' batches of its step
         self.is_partial = False
+        self.logs = 0
+        self.shown: Callable[[dict], dict] = lambda metrics: metrics
+
+    @property
+    def is_in_batch(self) -> bool:
+        """Whether the hooks precede the update of a step, or its repetition."""
+        return self._in_batch or self._repeats
 
     @property
     def metrics(self) -> RankMetrics:
@@ -78,7 +93,8 @@ class Figures:
         def completing(name: str) -> property:
             def get(connector: Any) -> Any:
                 self.complete()
-                return getattr(kind, name).__get__(connector)
+                metrics = getattr(kind, name).__get__(connector)
+                return self.shown(metrics) if name == "callback_metrics" else metrics
 
             return property(get)
 
@@ -95,10 +111,6 @@ class Figures:
             stack.callback(setattr, connector, "__class__", kind)
             readers = {name: completing(name) for name in ("callback_metrics", "logged_metrics")}
             connector.__class__ = type(kind.__name__, (kind,), readers)
-            # `self.log` drops sync_dist unless the strategy says this, and a loader would get a sampler if it does.
-            strategy = type(self._trainer.strategy)  # It is the class of this one object.
-            stack.callback(delattr, strategy, "is_distributed")
-            strategy.is_distributed = property(lambda _: self._is_in_training_hook())
             yield
             self._leave_totals()
 
@@ -125,7 +137,7 @@ class Figures:
             self._sums.load({})
         self._shown_at = -1
         self._in_batch = True
-        self._repeats = self.is_partial = False
+        self._repeats = self.is_partial = self._has_all_batches = False
         self.metrics.mark()
         if self._collected is None:
             self._collected = Collected(self._trainer if self._opt.ranks > 1 else None)
@@ -140,6 +152,21 @@ class Figures:
         self._check_collected()
         saved = {"step": self._due.step + 1, "epoch": self._trainer.current_epoch, "sums": self._sums.save()}
         self._pushed[self._rank] = self._opt._loop.notes.of_rank()[KEY] = {**saved, "metrics": metrics}
+
+    @contextlib.contextmanager
+    def turn_of(self, rank: int) -> Iterator[None]:
+        """Surrounds batches of another rank that the job will never get, because the training stops within the step."""
+        own_rank, own = self._rank, {"sums": self._sums.save(), "metrics": self.metrics.save()}
+        notes = list(self._of_ranks())
+        self._show(rank, self._continued(notes[rank]))
+        self.begin_batches()
+        yield
+        place = {"step": self._due.steps_done + 1, "epoch": self._trainer.current_epoch}
+        notes[rank] = {**place, "sums": self._sums.save(), "metrics": self.metrics.save()}
+        self._fetched = self._due.steps_done, notes
+        self._show(own_rank, own)
+        self.metrics.mark()
+        self._has_all_batches = True
 
     def after_step(self, rank: int) -> None:
         """Shows the figures of a rank that this process has pushed, when the job has made that step."""
@@ -230,8 +257,42 @@ class Figures:
         connector._logged_metrics.update(figures["log"])
         connector._progress_bar_metrics.update(figures["pbar"])
 
-    def _is_in_training_hook(self) -> bool:
-        return bool(self._trainer.training and self._trainer.lightning_module._current_fx_name)
+    def _named(self, name: str) -> Iterator[tuple[str, Any]]:
+        """Yields the key and the result of the numbers that training batches have logged under a name."""
+        for key in self._sums.save():
+            result = self._trainer.fit_loop.epoch_loop._results.get(key)
+            if result is not None and result.is_tensor and name in _names_of(result):
+                yield key, result
+
+    def incomplete(self) -> set[str]:
+        """Returns the names of the numbers with `sync_dist` that have a batch which the other ranks have yet to push."""
+        results = self._trainer.fit_loop.epoch_loop._results
+        logged = (results[key] for key in self._logged if self._in_batch and not self._has_all_batches)
+        return {name for x in logged if is_synced(x) and x.meta.on_step for name in _names_of(x)[:2]}
+
+    def of_each_rank(self, name: str, ends_epoch: bool) -> list[float]:
+        """Returns the present value of a training's number without `sync_dist` in each rank, or else []."""
+        for key, result in self._named(name) if self._opt.ranks > 1 and not self._repeats else ():
+            meta = result.meta
+            of_epoch = meta.on_epoch and ends_epoch and name != f"{meta.name}_step"
+            if meta.sync.should or meta.fx == "on_train_batch_end":
+                continue
+            if of_epoch or meta.on_step and name != f"{meta.name}_epoch":
+                own = self._sums.save()[key]
+                ranks = [self._continued(saved)["sums"].get(key, own) for saved in self._of_ranks()]
+                ranks[self._rank] = own
+                if not of_epoch:
+                    return [float(x["_forward_cache"]) for x in ranks]
+                return [float(x["value"] / x.get("cumulated_batch_size", 1)) for x in ranks]
+        return []
+
+    def refuse_monitor(self, name: str) -> None:
+        """Is called for a figure that a ModelCheckpoint also checks between accumulated batches."""
+        if self._opt.ranks > 1 and any(x.meta.on_step and name in _names_of(x)[:2] for _, x in self._named(name)):
+            self._refuse(
+                f"a ModelCheckpoint would compare {name!r} between accumulated batches, where it lacks the other "
+                "ranks: leave out its monitor or its every_n_train_steps"
+            )
 
     def _log(self, own: Callable, key: str, *args: Any) -> None:
         if self._trainer._logger_connector._first_loop_iter is None:  # outside of the epoch's batches
@@ -243,6 +304,7 @@ class Figures:
                 "ranks have exchanged their figures: log it in training_step, or leave out sync_dist"
             )
         self._logged.add(key)
+        self.logs += 1
         self._is_complete &= not is_synced(result)
         self._sums.update(own, key, *args)
 

@@ -9,8 +9,8 @@ import torch
 from .._frameworks.job_state import SmallStates
 from .._loop.loop import Loop
 from .._loop.objects import from_text
+from ._attributes import Attributes
 from ._best import model_checkpoints
-from ._numbers import Numbers
 from ._state import Schedules, load_checkpoint_state
 
 # A ModelCheckpoint's state_dict() lacks these, and its load_state_dict() ignores the last one.
@@ -18,14 +18,16 @@ UNSAVED = ("_last_global_step_saved", "_last_checkpoint_saved", "_defer_save_unt
 
 
 class KeptState:
-    """Saves and loads the state of callbacks and of ReduceLROnPlateau, the script's numbers, and the metrics."""
+    """Saves and loads the state of callbacks and of ReduceLROnPlateau, the script's attributes, and the metrics."""
 
-    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, numbers: Numbers) -> None:
+    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, attributes: Attributes, others: dict) -> None:
+        """`others` has the figures of the ranks from 1 on."""
         self._trainer = trainer
         self._callbacks = {c.state_key: c for c in callbacks}
         self._checkpoints = {key: c for key, c in self._callbacks.items() if c in model_checkpoints(trainer)}
         self._schedules = schedules
-        self._numbers = numbers
+        self._attributes = attributes
+        self._others = others
         self._small = SmallStates()
         self._loads = 0
 
@@ -36,7 +38,8 @@ class KeptState:
             **{key: c.state_dict for key, c in self._callbacks.items()},
             ".checkpoints": lambda: {key: _pick(c, UNSAVED) for key, c in self._checkpoints.items()},
             ".plateaus": self._schedules.save_plateaus,
-            ".numbers": self._numbers.state_dict,
+            ".attributes": self._attributes.state_dict,
+            ".others": lambda: self._others,
             ".metrics": lambda: dict(trainer._logger_connector._callback_metrics),
         }
         versions = {key: (self._loads, c._last_global_step_saved) for key, c in self._checkpoints.items()}
@@ -59,7 +62,10 @@ class KeptState:
                 callback.load_state_dict(states[key])
                 if "time_elapsed" in states[key] and hasattr(callback, "_offset"):  # A running Timer adds its own time.
                     callback._offset -= callback.time_elapsed() - callback._offset
-        self._numbers.load_state_dict(states.get(".numbers", {}))
+        if ".attributes" in states:
+            self._attributes.load(states[".attributes"], trainer.strategy.root_device)
+        self._others.clear()
+        self._others.update(states.get(".others", {}))
         if states.get(".plateaus"):
             self._schedules.load_plateaus(states[".plateaus"], step)
         trainer._logger_connector._callback_metrics = states.get(".metrics", {})

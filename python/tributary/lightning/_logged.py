@@ -33,7 +33,7 @@ class LoggedValues:
 
     def __init__(self, module: Any, results: Any, package: str) -> None:
         self._module = module
-        self._results = results
+        self.results = results
         self._has_own_log = not getattr(module.log, "__module__", "").startswith(f"{package}.")
         self._checked: dict[str, tuple[tuple, _Update]] = {}  # by name
 
@@ -51,12 +51,13 @@ class LoggedValues:
 
     def _observe(self, name: str, value: Any, args: tuple, options: dict) -> list[_Update]:
         updates = []
+        own = self.results.update_metrics
 
         def update_metrics(*fields: Any) -> None:
             updates.append(_Update(*fields))
-            type(self._results).update_metrics(self._results, *fields)
+            own(*fields)
 
-        with replacing(self._results, update_metrics=update_metrics):
+        with replacing(self.results, update_metrics=update_metrics):
             self._module.log(name, value, *args, **options)
         return updates
 
@@ -65,4 +66,4 @@ class LoggedValues:
             value = value.squeeze()
         elif type(value) in (int, float):
             value = first.value.new_tensor(value)
-        self._results.update_metrics(first.key, value, first.batch_size if batch_size is None else batch_size)
+        self.results.update_metrics(first.key, value, first.batch_size if batch_size is None else batch_size)

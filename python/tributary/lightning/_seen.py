@@ -21,8 +21,8 @@ from .._base.script_files import is_library
 from .._evaluation.effects import Snapshot
 from .._frameworks.job_state import SmallStates
 from .._loop.objects import from_text
+from ._attributes import Attributes, changes
 from ._contract import package_of
-from ._numbers import Numbers, changes
 
 EPOCH_START = ("on_train_epoch_start",)
 EPOCH_END = ("on_train_epoch_end",)
@@ -53,15 +53,18 @@ class _Moment:
     effects: dict[str, list[_Effects]] = dataclasses.field(default_factory=dict)  # by the profiler's name of a hook
     rows: Calls = dataclasses.field(default_factory=list)  # that a validation has given to the loggers
     metrics: dict = dataclasses.field(default_factory=dict)  # that it has changed
-    numbers: dict = dataclasses.field(default_factory=dict)  # of the script, that it has changed
+    others: dict = dataclasses.field(default_factory=dict)  # the same, for the other ranks
+    values: dict = dataclasses.field(default_factory=dict)  # of the script's attributes, that it has changed
 
 
 class SeenHooks:
     """Records the latest moments while this process does not lead, and replays those that come again."""
 
-    def __init__(self, trainer: Any, numbers: Numbers) -> None:
+    def __init__(self, trainer: Any, attributes: Attributes, others: dict) -> None:
+        """`others` has the figures of the ranks from 1 on."""
         self._trainer = trainer
-        self._numbers = numbers
+        self._attributes = attributes
+        self._others = others
         self._kinds = sys.modules[package_of(trainer)].callbacks
         self._moments: dict[tuple, _Moment] = {}
         self._states = SmallStates()
@@ -119,19 +122,21 @@ class SeenHooks:
         connector = trainer._logger_connector
         owners = {name: owner for name, owner, _ in self._of_script(moment.hooks)}
         own_profile = trainer.profiler.profile
+        results = trainer.fit_loop.epoch_loop.val_loop._results
 
         @contextlib.contextmanager
         def profile(name: str) -> Iterator[Any]:
             with own_profile(name) as action, contextlib.ExitStack() as stack:
-                if name in owners:
+                if name in owners and trainer.fit_loop.epoch_loop.val_loop._results is results:  # not another rank's
                     moment.effects.setdefault(name, []).append(stack.enter_context(self._observing(owners[name])))
                 yield action
 
         before = dict(connector._callback_metrics)
-        numbers = self._numbers.values()
+        values, others = self._attributes.values(), dict(self._others)
         with replacing(trainer.profiler, profile=profile), _noting(connector, "log_metrics", moment.rows):
             own()
-        moment.numbers = changes(numbers, self._numbers.values())
+        moment.values = changes(values, self._attributes.values())
+        moment.others = changes(others, self._others)
         moment.metrics = {name: x for name, x in connector._callback_metrics.items() if x is not before.get(name)}
 
     @contextlib.contextmanager
@@ -146,7 +151,8 @@ class SeenHooks:
         effects.stops = trainer.should_stop and not stopped
 
     def _replay(self, moment: _Moment, own: Callable[[], Any], has_effects: bool) -> None:
-        self._numbers.assign(moment.numbers if has_effects else {})
+        self._others.update(moment.others)
+        self._attributes.assign(moment.values if has_effects else {})
         recorded = {name: iter(effects) for name, effects in moment.effects.items()}
         with contextlib.ExitStack() as stack:
             for name, owner, hook in self._of_script(moment.hooks):

@@ -5,6 +5,7 @@ import os
 import sys
 from typing import Any, Callable, Iterator
 
+from .._base.attributes import replacing
 from .._base.findings import Refusals
 from .._frameworks.main_process import Role, set_rank
 from .._launch.barrier import Barrier
@@ -61,6 +62,27 @@ class SetupLead:
         self._between_hooks = False
         self._role.move(sys.maxsize, self.first)
         self._role.waits = False
+
+
+@contextlib.contextmanager
+def as_rank(role: Role, strategy: Any, rank: int) -> Iterator[None]:
+    """Surrounds hooks that this process runs for another rank than 0, and that neither log nor save."""
+    set_rank(strategy, rank)
+    try:
+        with replacing(role, leads=False), replacing(strategy, global_rank=rank, local_rank=rank):
+            yield
+    finally:
+        set_rank(strategy, int(not role.leads))
+
+
+def keep_sync_dist(trainer: Any, is_training: Callable[[], bool]) -> None:
+    """`self.log` drops `sync_dist` unless the strategy is distributed. Outside of hooks, a loader would get a sampler."""
+
+    def is_distributed(_: Any) -> bool:
+        has_ranks = trainer.evaluating or trainer.sanity_checking or trainer.training and is_training()
+        return bool(has_ranks and getattr(trainer.lightning_module, "_current_fx_name", None))
+
+    type(trainer.strategy).is_distributed = property(is_distributed)  # It is the class of this one object.
 
 
 class BarLead:
