@@ -69,7 +69,7 @@ def loader(seed, **options):
 
 
 class Network(torch.nn.Module):
-    """In an evaluation, `together` processes must each begin a batch after the first. Then the `fault` happens, once."""
+    """In an evaluation, `together` processes must each begin a batch after a rank's first. Then the `fault` happens, once."""
 
     def __init__(self, together=1, fault=None):
         super().__init__()
@@ -86,7 +86,7 @@ class Network(torch.nn.Module):
     def note(self, data, first):
         evaluation = f"{data}-{digest(self.parameters())}"
         append("batches", [evaluation, os.getpid(), first])
-        if first and not os.path.exists("fault"):
+        if first >= RANKS and not os.path.exists("fault"):
             meet(evaluation, self.together)
             if self.fault and self.leads() == (self.fault != "hang"):
                 with contextlib.suppress(FileExistsError):

@@ -27,7 +27,7 @@ EXEMPT = {
     "the module with the launcher's seed": "_tributary_start",
     "of Python": "_args_from_interpreter_flags _asdict _current_frames _exit _getframe _initializing _inst _make",
     "of numpy, tqdm and datasets": "_rand _instances _distributed _ex_iterable",
-    "of this package, or a part of a name": "_batch_end _batch_start _load_ _optimizer_ _per_second _tributary_length_reads _tributary_target "
+    "of this package, or a part of a name": "_batch_end _batch_start _epoch_end _load_ _optimizer_ _per_second _tributary_length_reads _tributary_target "
                                             "_warned_ _write_rows",
     "left on a model by Accelerate, and only put back as they were": "_is_accelerate_prepared _original_forward",
     "of Accelerate, and only read if it exists, to notice a read before `import tributary`": "_shared_state",

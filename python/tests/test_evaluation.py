@@ -76,7 +76,8 @@ class Forked(unittest.TestCase):
 
     def assert_divided(self, folder):
         computed = collections.Counter((evaluation, pid) for evaluation, pid, _ in lines(folder / "batches"))
-        self.assertLess(max(computed.values()), BATCHES)
+        batches = collections.Counter(evaluation for evaluation, _ in {(evaluation, first) for evaluation, _, first in lines(folder / "batches")})
+        self.assertLess(max(computed.values()), max(batches.values()))
 
 
 def finished(net, **options):

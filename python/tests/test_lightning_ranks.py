@@ -176,11 +176,11 @@ class Ranks(Launch):
                 "all/dataloader_idx_0": first.mean() + 0.5, "all/dataloader_idx_1": second.mean(),
                 "own most": 14**2, "mean most": (14**2 + 15**2) / 2, "total": first.sum() + second.sum()}
         for divides in False, True:
-            self.assertEqual(figures(Validated, f"validated-{divides}", divides=divides), {name: float(x) for name, x in want.items()})
+            self.assertEqual(figures(Validated, f"validated-{divides:d}", divides=divides), {name: float(x) for name, x in want.items()})
         self.assertEqual(figures(Gathering, "gathered")["most"], 15**2)
         describe = job_queries.describe
         with mock.patch.object(job_queries, "describe", lambda *args: describe(*args)._replace(seed=None)):
-            self.assertEqual(figures(Validated, "validated-False", max_epochs=2)["own/dataloader_idx_0"], VALUES[:8].mean() + 0.5)
+            self.assertEqual(figures(Validated, "validated-0", max_epochs=2)["own/dataloader_idx_0"], VALUES[:8].mean() + 0.5)
 
     def test_any_rank_stops_and_all_ranks_choose_a_checkpoint(self):
         """Rank 0 improves in every epoch, and rank 1 only until the second. The second job monitors the training."""
@@ -232,8 +232,8 @@ class Ranks(Launch):
                            ByBatch: "sets self.scale, .* from one rank's batch", Gathering: "all_gather in a training batch"}.items():
             with self.subTest(text):
                 with self.assertRaisesRegex(tributary.Refused, text):
-                    self.fit(kind(follows=False), f"steers-{kind.__name__}", accumulate_grad_batches=2)
-                self.assertEqual(self.fit(kind(follows=True), f"follows-{kind.__name__}", accumulate_grad_batches=2).global_step, 2)
+                    self.fit(kind(follows=False), f"steers-{kind.__name__.lower()}", accumulate_grad_batches=2)
+                self.assertEqual(self.fit(kind(follows=True), f"follows-{kind.__name__.lower()}", accumulate_grad_batches=2).global_step, 2)
 
     def test_attributes_follow_their_rank_also_through_a_restart(self):
         class Remembering(Module):

@@ -53,6 +53,7 @@ _OF_TORCH = (
     Use(_SCALER, "amp.GradScaler", "_enabled _per_optimizer_states _step_supports_amp_scaling found_inf grad_scale"),
     Use(_SCALER, "", "_amp_foreach_non_finite_check_and_unscale_"),
     Use("the check of a DataLoader's subclass", "utils.data.DataLoader", "_get_iterator"),
+    Use("the shares of a validation under Lightning", "utils.data.DataLoader", "_iterator"),
     Use("reading a stream in a loader process", "utils.data._utils.worker", "_worker_info"),
     Use(_SIMULATION, "UntypedStorage", "_cdata"),
     Use(_SIMULATION, "TypedStorage", "_internal _untyped_storage"),
