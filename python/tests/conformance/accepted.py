@@ -75,7 +75,8 @@ def figures_of_a_lost_step(d, run):
 
 
 def leaders_metrics(d, run):
-    is_of_one_rank = d.field[-1:] in (("total_step",), ("share",)) or not run.options["sync_dist"] or run.options["unsynced"] and d.field[-1:] in (("test",), ("test_epoch",))
+    unsynced = ["total_step", "share", *["test", "test_epoch"] * run.options["unsynced"]]
+    is_of_one_rank = bool(d.field) and d.field[-1] in unsynced or not run.options["sync_dist"]
     is_other_rank = d.role == "other" and d.place in FINAL_HOOKS["lightning"] or d.role == "survivor" and d.place in BATCH_HOOKS
     return is_other_rank and d.field[:1] == ("metrics",) and is_of_one_rank
 

@@ -275,7 +275,8 @@ def lightning():
         record(name, trainer.global_step, trainer.is_global_zero, epoch=trainer.current_epoch, stop=trainer.should_stop,
                training=model.training, last_batch=trainer.is_last_batch, metrics=dict(trainer.callback_metrics),
                rate=trainer.optimizers[0].param_groups[0]["lr"] if trainer.optimizers else None,
-               best=saver and os.path.relpath(saver.best_model_path or "."), counted=recorder.state_dict(), **({"stands_in": True} if "STANDS_IN" in os.environ else {}))
+               best=saver and os.path.relpath(saver.best_model_path or "."), counted=recorder.state_dict(),
+               **({"stands_in": True} if "STANDS_IN" in os.environ else {}))
 
     def share_of(x):
         """Returns a score that depends on the batch, and not on rounding."""

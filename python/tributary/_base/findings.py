@@ -105,8 +105,8 @@ FINDINGS = {
         "The phases of a step may get different batches.",
     ),
     "one-process": (
-        "A script reads `num_processes`, and divides data by `process_index` or computes with a gathered value.",
-        "The index is no rank, and the value covers one process.",
+        "A script divides data by `process_index`, computes with a gathered value, or steers by one rank's figure.",
+        "The index is no rank, and the value covers one process or rank.",
     ),
     "rank-state": (
         "An object in `store=` differs between the ranks of a step.",

@@ -5,7 +5,7 @@ process that leads without having made that push loads the state, and repeats th
 
 For a Trainer the state has the best metric and checkpoint, the totals, the callbacks' attributes and the latest
 entries of `log_history`, whose others are in a mirrored file. For Lightning it has the `state_dict` of
-callbacks and of ReduceLROnPlateau, and the numbers in the script's attributes. A new leader cuts the history back.
+callbacks and of ReduceLROnPlateau, and the script's plain attributes. A new leader cuts the history back.
 
 The repetition runs even if the step's checkpoint exists. With a Trainer it begins with `on_step_begin` and
 `on_step_end`, unless the process has had them. With Lightning it begins with rank 0's last batches, without an update.

@@ -30,9 +30,10 @@ def adopt(
     The job takes its optimizer and schedulers from your `configure_optimizers`. Gradient clipping, gradient
     accumulation and the number of training steps come from the Trainer's arguments. Each rank takes its share of the
     batches of the training `DataLoader`, as a process of DDP would. Every process validates; the one that computes rank
-    0 logs, saves checkpoints and decides when to stop early. A restarted process resumes automatically. Use
-    `fit(ckpt_path=…)` only to start a new job from a Lightning checkpoint; under SLURM, the file of a requeue is loaded
-    only with `ckpt_path="hpc"`. In the hooks before `on_train_start`, the launcher's first process is rank zero.
+    0 logs and saves checkpoints. A figure without `sync_dist` is that of rank 0's share. A restarted process resumes
+    automatically. Use `fit(ckpt_path=…)` only to start a new job from a Lightning checkpoint; under SLURM, the file of
+    a requeue is loaded only with `ckpt_path="hpc"`. In the hooks before `on_train_start`, the launcher's first process
+    is rank zero.
 
     Args:
         trainer: A Lightning `Trainer` that was created with `devices=1`.

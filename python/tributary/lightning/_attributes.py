@@ -75,7 +75,9 @@ def _may_set_up(f: Any) -> bool:
     """Reports whether a function makes a call for its effect, or keeps the result of one in an attribute."""
     with contextlib.suppress(OSError, TypeError, SyntaxError):
         nodes = ast.walk(ast.parse(textwrap.dedent(inspect.getsource(f))))
-        kept = (x for x in nodes if type(x) is ast.Expr or type(x) is ast.Assign and type(x.targets[0]) is ast.Attribute)
+        kept = (
+            x for x in nodes if type(x) is ast.Expr or type(x) is ast.Assign and type(x.targets[0]) is ast.Attribute
+        )
         called = (x.value.func for x in kept if isinstance(x.value, ast.Call))
         return any(getattr(x, "attr", getattr(x, "id", "")) not in HARMLESS for x in called)
     return True

@@ -265,7 +265,7 @@ class Figures:
                 yield key, result
 
     def incomplete(self) -> set[str]:
-        """Returns the names of the numbers with `sync_dist` that have a batch which the other ranks have yet to push."""
+        """Returns the names of the numbers with `sync_dist` whose last batch the other ranks have yet to push."""
         results = self._trainer.fit_loop.epoch_loop._results
         logged = (results[key] for key in self._logged if self._in_batch and not self._has_all_batches)
         return {name for x in logged if is_synced(x) and x.meta.on_step for name in _names_of(x)[:2]}

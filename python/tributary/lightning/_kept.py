@@ -20,7 +20,9 @@ UNSAVED = ("_last_global_step_saved", "_last_checkpoint_saved", "_defer_save_unt
 class KeptState:
     """Saves and loads the state of callbacks and of ReduceLROnPlateau, the script's attributes, and the metrics."""
 
-    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, attributes: Attributes, others: dict) -> None:
+    def __init__(
+        self, trainer: Any, callbacks: list, schedules: Schedules, attributes: Attributes, others: dict
+    ) -> None:
         """`others` has the figures of the ranks from 1 on."""
         self._trainer = trainer
         self._callbacks = {c.state_key: c for c in callbacks}

@@ -86,7 +86,9 @@ class RankedLoop:
             self._lacks_shares = True
             return
         self._shares = [Shares(loader, self._ranks()) for loader in loaders]
-        self._splits = not _gathers(owners, f"on_{stage}_epoch_end", f"on_{stage}_end", "on_train_epoch_end", "teardown")
+        self._splits = not _gathers(
+            owners, f"on_{stage}_epoch_end", f"on_{stage}_end", "on_train_epoch_end", "teardown"
+        )
         limit = trainer.limit_test_batches if trainer.testing else trainer.limit_val_batches
         parse = sys.modules[type(loop).__module__]._parse_num_batches
         loop._max_batches = [parse(loop._stage, shares.count(), limit) for shares in self._shares]
@@ -180,7 +182,10 @@ class RankedLoop:
         loop, trainer = self._loop, self._trainer
         connector = trainer._logger_connector
         results = self._results.setdefault(rank, type(loop._results)(training=False))
-        counters = {"batch_progress": type(loop.batch_progress)(), "_seen_batches_per_dataloader": collections.Counter()}
+        counters = {
+            "batch_progress": type(loop.batch_progress)(),
+            "_seen_batches_per_dataloader": collections.Counter(),
+        }
         counters["batch_progress"].is_last_batch = True  # A signal waits for a batch of rank 0.
         figures = {name: dict(vars(connector)[name]) for name in ("_callback_metrics", "_logged_metrics")}
         figures["_progress_bar_metrics"] = {}
@@ -212,8 +217,8 @@ class RankedLoop:
         meta = result.meta
         if self._lacks_shares and result.is_tensor and not meta.sync.should and "_step" in meta.fx:
             raise Refused(
-                f"{meta.fx} logs {meta.name!r} for one rank's share of the data, and its loaders cannot be divided into "
-                "shares here: log it with sync_dist=True, so that it covers all data"
+                f"{meta.fx} logs {meta.name!r} for one rank's share of the data, and its loaders cannot be divided "
+                "into shares here: log it with sync_dist=True, so that it covers all data"
             )
         if not is_synced(result):
             return

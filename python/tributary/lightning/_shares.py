@@ -15,7 +15,9 @@ def is_shared_by_ddp(loader: Any) -> bool:
     if not isinstance(loader, data.DataLoader) or isinstance(loader.dataset, data.IterableDataset):
         return False
     has_batches = loader.batch_sampler is None or hasattr(loader.batch_sampler, "sampler")
-    return has_batches and hasattr(loader.sampler, "__len__") and not isinstance(loader.sampler, data.DistributedSampler)
+    return (
+        has_batches and hasattr(loader.sampler, "__len__") and not isinstance(loader.sampler, data.DistributedSampler)
+    )
 
 
 class Shares:

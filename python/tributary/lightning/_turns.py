@@ -157,8 +157,8 @@ class Turns:
         if key := self.attributes.large_and_carried():
             self._refuse(
                 "unstored-value",
-                f"job {self._job!r}: each step computes {key} from its last value, and it is too large for each push, so "
-                "a restart would lose it: make it a buffer of the module",
+                f"job {self._job!r}: each step computes {key} from its last value, and it is too large for each push, "
+                "so a restart would lose it: make it a buffer of the module",
             )
         if other_hooks_follow:
             self._large = None
@@ -177,7 +177,9 @@ class Turns:
         if state is not None:
             now = self.states()
             for key in (key for key, text in state.callbacks.items() if text != now.get(key)):
-                self._callbacks[key].load_state_dict(from_text(state.callbacks[key], self._trainer.strategy.root_device))
+                self._callbacks[key].load_state_dict(
+                    from_text(state.callbacks[key], self._trainer.strategy.root_device)
+                )
             self.attributes.assign(state.attributes)
 
 

@@ -76,7 +76,7 @@ def as_rank(role: Role, strategy: Any, rank: int) -> Iterator[None]:
 
 
 def keep_sync_dist(trainer: Any, is_training: Callable[[], bool]) -> None:
-    """`self.log` drops `sync_dist` unless the strategy is distributed. Outside of hooks, a loader would get a sampler."""
+    """`self.log` drops `sync_dist` unless the strategy is distributed. Outside of hooks, loaders would change."""
 
     def is_distributed(_: Any) -> bool:
         has_ranks = trainer.evaluating or trainer.sanity_checking or trainer.training and is_training()
