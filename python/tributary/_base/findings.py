@@ -82,10 +82,6 @@ FINDINGS = {
     ),
     "group-size": ("A process group continues a rank from a group of another size.", "The rank's batch changes."),
     "ignored-rates": ("The loop sets learning rates, and the job has a schedule of its own.", "The job's rates count."),
-    "incomplete-checkpoint": (
-        "A trainer cannot read the optimizer's state for a checkpoint.",
-        "The checkpoint lacks that state, and may displace a complete one.",
-    ),
     "large-integers": ("A buffer or a client's array has integers that float32 cannot hold.", "They are rounded."),
     "last-write": (
         "A job's weights are exported or loaded without the loop's write after the last step.",

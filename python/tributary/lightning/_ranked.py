@@ -168,7 +168,7 @@ class RankedLoop:
                 state.restore()
                 with self._turn_of(rank) as results:
                     results.dataloader_idx = None
-                    with replacing(trainer, callbacks=[x for x in logging if x is not trainer.lightning_module]):
+                    with _without([c for c in trainer.callbacks if c not in logging], hook):
                         calls._call_callback_hooks(trainer, hook)
                     if logging[-1] is trainer.lightning_module:
                         calls._call_lightning_module_hook(trainer, hook)
@@ -190,9 +190,10 @@ class RankedLoop:
         figures = {name: dict(vars(connector)[name]) for name in ("_callback_metrics", "_logged_metrics")}
         figures["_progress_bar_metrics"] = {}
         place = {"_first_loop_iter": None, "_current_fx": None, "log_metrics": lambda *_, **__: None}
-        callbacks = [c for c in trainer.callbacks if is_scripts(type(c)) and c is not trainer.progress_bar_callback]
+        silent = [c for c in trainer.callbacks if not is_scripts(type(c)) or c is trainer.progress_bar_callback]
+        hooks = f"on_{self._stage}_batch_start", f"on_{self._stage}_batch_end"
         with replacing(loop, _results=results, **counters), replacing(connector, **figures, **place):
-            with replacing(trainer, callbacks=callbacks, should_stop=trainer.should_stop), self._as_rank(rank):
+            with replacing(trainer, should_stop=trainer.should_stop), self._as_rank(rank), _without(silent, *hooks):
                 yield results
 
     def _roots(self) -> dict[str, Any]:
@@ -242,6 +243,15 @@ class RankedLoop:
                     for name in set(results._forked_name(x, False)):
                         figures[name].append(float(value))
         self._others.update(figures)
+
+
+@contextlib.contextmanager
+def _without(callbacks: list, *hooks: str) -> Iterator[None]:
+    """Switches some hooks off. The trainer keeps its callbacks, which the thread of a progress bar reads."""
+    with contextlib.ExitStack() as stack:
+        for callback in callbacks:
+            stack.enter_context(replacing(callback, **dict.fromkeys(hooks)))
+        yield
 
 
 def _gathers(owners: list, *hooks: str) -> bool:
