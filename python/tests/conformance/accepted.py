@@ -232,8 +232,8 @@ ROWS = [
         "A number with `sync_dist=True` covers all ranks from the step's update on. Earlier hooks of that step see their own "
         "rank's number, and so does the progress bar. A hook that stops, logs or steers the training by it is refused."),
     Row("lightning", figures_of_a_lost_step,
-        "The hooks that end a step which a failed server has just lost may see the figures of one rank. They neither save "
-        "a checkpoint nor stop the training, and run again."),
+        "The hooks that end a step which a failed server has just lost may see the figures of one rank. They neither log, "
+        "save a checkpoint nor stop the training, and run again."),
     Row("lightning", leaders_metrics,
         "A metric without `sync_dist` is rank 0's in all processes after `fit`. After a failure, the hooks of another rank's "
         "batch may also see rank 0's value of the last epoch. A hook that steers the loss by such a metric is refused."),

@@ -4,7 +4,7 @@ import inspect
 import types
 from typing import Any, Iterable, Iterator, NamedTuple
 
-from .._base.inspection import attributes_of, operands_in, words_in
+from .._base.inspection import attributes_of, file_of, operands_in, words_in
 from .._base.reach import Variable
 from .._base.script_files import is_library, is_pythons
 
@@ -77,6 +77,6 @@ def reached(owners: Iterable[Any], methods: Iterable[str]) -> Reached:
 
 def _has_scripts_code(x: Any) -> bool:
     if type(x) is types.ModuleType:
-        file = attributes_of(x).get("__file__")
+        file = file_of(x)
         return bool(file) and not is_pythons(file) and not is_library(x.__name__)
     return is_scripts(type(x))

@@ -105,7 +105,7 @@ class Outputs:
         return [step for noted, step in self._files if noted == path]
 
     def _log(self, logger: Any, own: Callable, *args: Any, **kwargs: Any) -> None:
-        if self.muted:
+        if self.muted or self._is_lost():
             return
         if id(logger) in self._rows and self._trainer.is_global_zero:
             if self._records.is_replaced(self._trainer.global_step):
