@@ -110,6 +110,8 @@ def restarted(d, run):
 
 
 def late_stop(d, run):
+    if run.failure and run.failure.how == "rollback" and run.options["ask_in"] == "on_train_batch_start":
+        return (d.place, d.field) == ("on_train_epoch_end", ("stop",))  # The job has stopped before the batch that asks.
     if d.role != "other":
         return False
     if d.field == ("stop",):
@@ -135,6 +137,8 @@ def repeated_step(d, run):
         return False
     if run.options["framework"] == "hf":
         return run.failure.how == "rollback" and d.field == ("weights",) and d.place in ("on_epoch_begin", "on_step_begin")
+    if run.failure.how == "rollback" and d.step < run.failure.step and d.field in (("metrics", "total"), ("metrics", "total_step")):
+        return d.place in BATCH_HOOKS - {"on_train_batch_end"}
     hooks = BATCH_HOOKS | {"on_train_epoch_start"} if run.failure.how == "rollback" else BATCH_HOOKS
     return d.field == ("weights",) and d.place in hooks or run.options["accumulate"] > 1 and _reads_validation(d, run)
 
@@ -169,7 +173,8 @@ def leaders_loss(d, run):
 
 def discarded_log(d, run):
     is_lost_read = bool(run.failure) and run.failure.how == "rollback" and 0 <= d.step - run.failure.step <= 1
-    return is_lost_read and (d.role, d.place, d.field[:1]) == ("survivor", "on_log", ("logs",))
+    is_unasked = run.options["ask_in"] == "on_log" and d.place not in FINAL_HOOKS["hf"]
+    return is_lost_read and is_unasked and d.role == "survivor" and d.field in (("history",), ("best",), ("training",))
 
 
 def late_on_an_empty_disk(d, run):
@@ -202,8 +207,9 @@ ROWS = [
         "A restarted process runs the script from its beginning, and repeats the hooks of the last step with that step's result."),
     Row("", repeated_step,
         "A new leader repeats the last step's logging and save, so their hooks may run twice, from the same state. With "
-        "Lightning it also repeats that step's batches. Their hooks, and after a rollback those that begin the "
-        "step's epoch, see the step's result and make no update."),
+        "`Trainer`, that covers every hook between two updates that asks who leads. With Lightning it also repeats that step's batches. "
+        "Their hooks, and after a rollback those that begin the step's epoch, see the step's result or a later figure, and "
+        "make no update."),
     Row("lightning", second_call,
         "A new leader runs a hook of an epoch's end a second time if it belongs to a subclass of `ModelCheckpoint`, or if "
         "the callback's saved state differs from the last leader's. What that call does to the module is undone."),
@@ -214,7 +220,7 @@ ROWS = [
     Row("hf", all_batches, "`on_prediction_step` runs for every batch of an evaluation, and not only for those of its process."),
     Row("hf", padded_evaluation, "`eval_loss` and the metrics cover each example once, where DDP pads the evaluation data."),
     Row("hf", discarded_log,
-        "When a server is lost, `on_log` may lack the other ranks' figures. The job takes that log back, and repeats it."),
+        "When a server is lost, `on_log` waits until the job has repeated the step, and so does what it would have requested."),
     Row("hf", late_on_an_empty_disk,
         "A process that starts on an empty disk after the others have ended saves nothing, and has no history. With "
         "`load_best_model_at_end` it raises an error."),

@@ -52,6 +52,8 @@ OPTIONS = {
         "loss": ["mean", "mean", "tokens", "ignores"],
         "held_out": [11, 12],
         "disks": ["shared", "local"],
+        "gradients": [None, None, None, "logged", "edited"],
+        "remembers": [None, None, "own", "stored"],
     },
     "lightning": {
         **COMMON,
