@@ -435,14 +435,13 @@ class HuggingFace(unittest.TestCase):
             def on_step_end(self, args, state, control, **_):
                 control.should_epoch_stop = True
 
-        for finding, cls, callbacks in ("skipped-method", Clipping, []), ("epoch-stop", Loading, [EndsEpoch()]):
-            def train(job, **options):
-                return cls(llama.llama(), llama.arguments(self.dir / job, max_steps=2, save_strategy="no"), train_dataset=llama.examples(),
-                           data_collator=llama.collate, callbacks=callbacks, job=job, job_options=options).train()
+        def train(job, cls, *callbacks, **options):
+            return cls(llama.llama(), llama.arguments(self.dir / job, max_steps=2, save_strategy="no"), train_dataset=llama.examples(),
+                       data_collator=llama.collate, callbacks=list(callbacks), job=job, job_options=options).train()
 
-            with self.assertRaisesRegex(tributary.Refused, finding):
-                train(finding)
-            self.assertEqual(train(f"allowed-{finding}", allow=[finding]).global_step, 2)
+        self.assertRaisesRegex(tributary.Refused, "skipped-method", train, "skipped", Clipping)
+        self.assertEqual(train("allowed-skipped", Clipping, allow=["skipped-method"]).global_step, 2)
+        self.assertRaisesRegex(tributary.Refused, "has set should_epoch_stop", train, "epoch-stop", Loading, EndsEpoch())
 
     def test_loss_that_ignores_the_token_count(self):
         class Ignores(Trainer):

@@ -235,6 +235,29 @@ class Ranks(Launch):
                     self.fit(kind(follows=False), f"steers-{kind.__name__.lower()}", accumulate_grad_batches=2)
                 self.assertEqual(self.fit(kind(follows=True), f"follows-{kind.__name__.lower()}", accumulate_grad_batches=2).global_step, 2)
 
+    def test_a_logged_gradient_is_the_mean_or_refused(self):
+        class OfOneRank(Module):
+            def on_before_optimizer_step(self, optimizer):
+                self.log_dict(lit.pl.utilities.grad_norm(self, 2))
+
+        class OfTheMean(Module):
+            def configure_optimizers(self):
+                optimizer = super().configure_optimizers()
+                optimizer.register_step_pre_hook(lambda *_: norms.append(float(self.weight.grad.norm())))
+                return optimizer
+
+            def on_before_optimizer_step(self, optimizer):
+                assert self.weight.grad.isfinite().all()
+
+            def on_train_batch_end(self, *_):
+                self.log("norm", norms[-1])
+
+        with self.assertRaisesRegex(tributary.Refused, "on_before_optimizer_step logs a figure of one rank's gradient"):
+            self.fit(OfOneRank(), "rank-norm")
+        norms = []
+        trainer = self.fit(OfTheMean(), "mean-norm", max_steps=1, gradient_clip_val=None)
+        self.assertAlmostEqual(float(trainer.callback_metrics["norm"]), sum(sum(batches_of_ddp(rank, 0)[0]) / 4 for rank in (0, 1)), places=3)
+
     def test_attributes_follow_their_rank_also_through_a_restart(self):
         class Remembering(Module):
             is_late = is_ready = False

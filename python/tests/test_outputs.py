@@ -164,11 +164,8 @@ class Trainer(SameOutputs, Launch):
     def test_best_checkpoint_on_a_lost_disk(self):
         self.fork(1, "after the best", folder="lost")
         shutil.rmtree(self.dir / "lost")
-        self.assertRegex(self.fork(1, folder="other", allow="missing-best"),
-                         r"best checkpoint, of step 9, was saved on \S+ as \S+/lost/out/.* the last weights")
-        outputs = self.outputs("other")
-        last, = (weights for name, (weights, *_) in self.calm["files"].items() if "18" in name and "epoch" not in name)
-        self.assertEqual((outputs["step"], outputs["weights"]), (18, last))
+        self.fork(1, folder="other", refused=True)
+        self.assertFalse((self.dir / "other/outputs.json").exists())
 
     def test_totals_cover_all_ranks(self):
         tokens = 18 * 2 * 4 * 4

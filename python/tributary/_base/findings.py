@@ -6,7 +6,6 @@ from ..errors import Invalid, Refused
 
 # By name, what the script does, and what happens if it allows that. The Python reference prints this table.
 FINDINGS = {
-    "epoch-stop": ("A callback of a `Trainer` sets `should_epoch_stop` alone.", "The epoch goes on."),
     "evaluated-weights": ("`step()` follows `opt.eval()` without `opt.train()`.", "The gradient counts as it is."),
     "different-writes": (
         "Ranks or processes write different values to a parameter, or to a tensor of `store=` between two steps.",
@@ -51,7 +50,10 @@ FINDINGS = {
         "The optimizer has a step hook or a replaced `step`, and the servers compute its update.",
         "`wrap` leaves the update to the servers. Hooks on its result run for each rank, and other code does not run.",
     ),
-    "weight-write": ("The loop writes to a parameter, and the servers cannot repeat that.", "The write is dropped."),
+    "weight-write": (
+        "The loop writes to a parameter, and the job cannot repeat that.",
+        "The write is dropped. If Lightning makes it after the step, only a restarted process misses it once.",
+    ),
     "other-data": (
         "A process has another data set, batch size, seed or sampler than the others, or than before a restart.",
         "Each process takes its ranks' batches from its own data.",
@@ -76,8 +78,8 @@ FINDINGS = {
     "flat-loss": ("`ZerothOrder` gets the same loss at all points of its first 5 steps.", "Those steps learn nothing."),
     "frozen-changes": ("The loop changes a frozen parameter or a quantized base.", "A restart resets the tensor."),
     "gradient-edit": (
-        "The loop changes gradients before `step()`, other than by a mask or a fixed factor, or a callback of a "
-        "`Trainer` uses them while the servers compute the update.",
+        "The loop changes gradients before `step()`, other than by a mask or a fixed factor, or a trainer's hook "
+        "uses one rank's gradient in place of the mean.",
         "That code acts on each rank's gradient.",
     ),
     "group-size": ("A process group continues a rank from a group of another size.", "The rank's batch changes."),
@@ -87,7 +89,6 @@ FINDINGS = {
         "A job's weights are exported or loaded without the loop's write after the last step.",
         "The weights are those before that write.",
     ),
-    "missing-best": ("No machine in reach has a `Trainer`'s best checkpoint.", "It gets the last weights."),
     "missing-state": (
         "A new job gets an optimizer whose `state_dict()` was saved without its state.",
         "The optimizer's state begins anew.",
@@ -147,10 +148,6 @@ FINDINGS = {
     "world-size": (
         "`world_size`, `epoch_steps` or `num_processes` has assumed another number of ranks than the job has.",
         "The script keeps that number.",
-    ),
-    "write-after-step": (
-        "A Lightning module or callback writes to a parameter after the optimizer's step.",
-        "A restarted process misses that write once.",
     ),
 }
 

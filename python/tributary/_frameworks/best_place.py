@@ -21,7 +21,9 @@ class BestPlace(NamedTuple):
     def absence(self, job: str, outcome: str) -> str:
         """Says that this machine lacks the checkpoint, and what the script gets instead."""
         if self.machine == machines.name() and os.path.isdir(os.path.dirname(self.path)):
-            return f"job {job!r}: the best checkpoint, {self.path} of step {self.step}, is gone, so {outcome}"
+            return (
+                f"job {job!r}: the best checkpoint, {self.path} of step {self.step}, is gone, so {outcome}: put it back"
+            )
         return (
             f"job {job!r}: the best checkpoint, of step {self.step}, was saved on {self.machine} as {self.path} and is "
             f"absent here, so {outcome}: copy it from there, or give all machines a shared output folder"

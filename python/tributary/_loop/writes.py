@@ -244,7 +244,7 @@ class Writes:
         self._follows_step |= self._is_late or not self._touched.isdisjoint(self._written)
         if not self.can_rehearse and (after := self._touched.intersection(self._written)):
             member.refuse(
-                "write-after-step",
+                FINDING,
                 f"job {member.job!r}: a restarted process would lack the write to {member.names[min(after)]} that "
                 "follows the last step: make it in on_train_batch_start",
             )

@@ -166,10 +166,8 @@ class BestFiles:
 
 def refuse_last_weights(trainer: Any, text: str) -> None:
     """Raises an error in place of the best weights. `Refused` would also end the leader, which may still be saving."""
-    try:
-        trainer._refuse("missing-best", text)
-    except Refused as e:
-        raise (e if trainer._leads else Invalid(str(e))) from None
+    trainer._refuse.stop()
+    raise (Refused if trainer._leads else Invalid)(f"{text}, or set load_best_model_at_end=False")
 
 
 def keep_only_best(folder: str, best: str) -> None:

@@ -9,10 +9,9 @@ import json
 from typing import Any, Callable, ContextManager, Iterator, Optional
 
 import torch
-from torch.overrides import TorchFunctionMode
 
+from .._frameworks.gradient_use import GradientUse
 from .._frameworks.records import plain
-from .._loop.fields import leaves
 from .._wrap.external import External
 from ._callbacks import CallbackStates, Texts, differences
 from ._code import has_own_hook, uses
@@ -31,29 +30,21 @@ def _users(trainer: Any, event: str) -> list[str]:
     return [type(c).__name__ for c in trainer.callback_handler.callbacks if has_own_hook(c, event)]
 
 
-class _Refusing(TorchFunctionMode):
-    def __init__(self, trainer: Any, event: str) -> None:
-        super().__init__()
-        self._trainer = trainer
-        self._event = event
-        self._gradients = {id(p.grad): p.grad for p in trainer._trained.parameters() if p.grad is not None}
-
-    def __torch_function__(self, func: Callable, types: Any, args: Any = (), kwargs: Optional[dict] = None) -> Any:
-        trainer = self._trainer
-        if any(id(x) in self._gradients for _, x in leaves((args, kwargs))):
-            trainer._refuse(
-                FINDING,
-                f"job {trainer.job!r}: {self._event} of {' or '.join(_users(trainer, self._event))} uses one rank's "
-                "gradient, where DDP has the clipped mean: read grad_norm in on_log, or start a new job with "
-                'job_options={"rule": "external"}',
-            )
-        return func(*args, **(kwargs or {}))
+def _refuse_use(trainer: Any, event: str) -> None:
+    trainer._refuse(
+        FINDING,
+        f"job {trainer.job!r}: {event} of {' or '.join(_users(trainer, event))} uses one rank's "
+        "gradient, where DDP has the clipped mean: read grad_norm in on_log, or start a new job with "
+        'job_options={"rule": "external"}',
+    )
 
 
 def refusing_gradients(trainer: Any, event: str) -> ContextManager:
     """Surrounds an event outside of the update."""
     is_watched = event in (BEFORE, AFTER) and trainer._is_alike and not trainer._refuse.allows(FINDING)
-    return _Refusing(trainer, event) if is_watched and _users(trainer, event) else contextlib.nullcontext()
+    if not is_watched or not _users(trainer, event):
+        return contextlib.nullcontext()
+    return GradientUse(trainer._trained.parameters(), lambda: _refuse_use(trainer, event))
 
 
 @contextlib.contextmanager

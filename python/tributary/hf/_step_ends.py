@@ -14,6 +14,7 @@ from .._base.once import WarnOnce
 from .._frameworks.job_state import JobState, before_first_batch
 from .._frameworks.mirror import Mirror, pause
 from .._wrap.schedulers import SchedulerReplay
+from ..errors import Refused
 from ._callbacks import Texts, differences
 from ._code import has_own_hook
 from ._forms import Form
@@ -223,10 +224,10 @@ class StepEnds:
         if last or stops or self._data.is_between_epochs(step):
             yield "on_epoch_end"
         elif trainer.control.should_epoch_stop:
-            trainer._refuse(
-                "epoch-stop",
+            trainer._refuse.stop()
+            raise Refused(
                 f"job {trainer.job!r}: a callback has set should_epoch_stop, but the job's step determines the epoch: "
-                "set should_training_stop to end the training, or shorten the data set",
+                "set should_training_stop to end the training, or shorten the data set"
             )
 
     def _end_with(self, event: str) -> None:

@@ -11,10 +11,13 @@ from typing import Any, Callable, Iterator, Optional
 
 from .._base.attributes import replacing
 from .._base.inspection import attributes_of
+from .._frameworks.gradient_use import GradientUse
 from ._attributes import CONTAINERS, Attributes, changes
 from ._code import function_in, members_of, reached
 from ._figures import Figures
 from ._monitors import Monitors
+
+GRADIENT_HOOKS = (".on_after_backward", ".on_before_optimizer_step")  # Under DDP, they see the mean gradient.
 
 
 class _Watched(dict):
@@ -82,15 +85,16 @@ class Steering:
         monitors: Monitors,
         attributes: Attributes,
         states: Callable[[], object],
-        refuse: Callable[[str], None],
+        refuse: Callable[[str, str], None],
     ) -> None:
-        """`states` returns those of the script's callbacks, which a checkpoint saves."""
+        """`states` returns those of the script's callbacks, which a checkpoint saves. `refuse` takes a finding."""
         self._trainer = trainer
         self._figures = figures
         self._monitors = monitors
         self._attributes = attributes
         self._states = states
-        self._refuse = refuse
+        self._refuse = functools.partial(refuse, "one-process")
+        self._refuse_gradient = functools.partial(refuse, "gradient-edit")
         self._calls: list[Optional[_Call]] = [None]
         module = trainer.lightning_module
         code = reached([module, *module.modules()], ("training_step", "forward"))
@@ -128,7 +132,7 @@ class Steering:
             call.steering = self._attributes.values(self._keys)
         self._calls.append(call)
         try:
-            with profile as action:
+            with profile as action, self._refusing_logged_gradients(hook):
                 yield action
         finally:
             self._calls.pop()
@@ -144,6 +148,20 @@ class Steering:
                 )
             else:
                 self._refuse_own_figures(call, f"sets {min(changed)}, which training_step reads,")
+
+    @contextlib.contextmanager
+    def _refusing_logged_gradients(self, hook: str) -> Iterator[None]:
+        logs = self._figures.logs
+        uses: list[None] = []
+        with contextlib.ExitStack() as stack:
+            if hook.endswith(GRADIENT_HOOKS):
+                stack.enter_context(GradientUse(self._trainer.lightning_module.parameters(), lambda: uses.append(None)))
+            yield
+        if uses and self._figures.logs != logs:
+            self._refuse_gradient(
+                f"{hook} logs a figure of one rank's gradient, where DDP has the mean: compute it in a hook from "
+                "optimizer.register_step_pre_hook, and log it in on_train_batch_end"
+            )
 
     def _shown(self, metrics: dict) -> dict:
         call = self._calls[-1]
