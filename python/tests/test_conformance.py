@@ -161,6 +161,10 @@ class Seeds(unittest.TestCase):
     def test_lightning_keeps_its_folder_through_a_restart_in_the_first_step(self):
         self.check("lightning:1024", Failure("kill", "on_before_backward", 0, True), logger="csv", save="steps")
 
+    @long
+    def test_a_log_without_rows_keeps_its_version_on_another_disk(self):
+        self.check("lightning:9215", Failure("kill", "on_test_epoch_start", 2, True))
+
     def test_lightning_keeps_the_files_and_the_losses_of_rank_zero(self):
         """The first failure leaves rank 1's loss in the survivor. After the second, a rerun repeats a batch that has saved."""
         self.check("lightning:1", Failure("stay away", "on_train_batch_start", 0, True), Failure("kill", "fitted", 4, True),

@@ -123,7 +123,8 @@ class Outputs:
             rows = _read_log(_file_of(logger)) if is_own else []
         if count and len(rows) <= count and (copy := self._mirror.fetch(name, 0, waits=True)):
             rows = max(rows, _read_log(copy), key=len)
-        if not is_own and not rows:
+        was_empty = not count and is_free and version != logger.version  # A leader on another disk had no row yet.
+        if not (is_own or rows or was_empty):
             return False
         if is_own or is_free:
             logger._version = version
