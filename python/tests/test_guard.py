@@ -24,7 +24,7 @@ LOOKS = (
     "_checks.training.integers._writes", "_checks.training.integers._is_wide_integer", "_checks.optimizers.own_code._package",
     "_checks.optimizers.state_edits._versions", "_checks.world.script.WorldLines", "_checks.world.loader_lengths.outer_reader",
     "_checks.federated.examiner.Variables", "_checks.federated.frozen.checksum_of_whole", "_federated.shared_models.checksum_of_whole",
-    "_checks.federated.lost_optimizers._state_tensors", "model.inner_tensors",
+    "_checks.federated.lost_optimizers._state_tensors", "_core.model.inner_tensors",
 )
 
 
