@@ -14,7 +14,7 @@ def repeated_iteration(d, run):
         return False
     if run.failure.how != "rollback" and "this process takes the lead after epoch" not in run.log:
         return False
-    is_left_epoch = d.place == "epoch_end" and d.field in (("epoch",), ("saved",))
+    is_left_epoch = d.place == "epoch_end" and d.field in (("epoch",), ("saved",), ("rate",))  # The scheduler is put back afterwards.
     return d.kind == "repeats" or is_left_epoch or (d.place, d.field) == ("batch", ("weights",))
 
 
