@@ -181,6 +181,7 @@ class Seeds(unittest.TestCase):
     @long
     def test_rollbacks(self):
         self.check("hf:211", Failure("rollback", "on_step_end", 5, True))
+        self.check("hf:9237", Failure("rollback", "on_step_end", 2, True))  # to the start, with eval_on_start and store=
         self.check("lightning:168", Failure("rollback", "on_train_batch_end", 3, True))
         # The other process goes back to the step of the only validation, and needs its metrics.
         self.check("lightning:1064", Failure("rollback", "on_save_checkpoint", 7, True), val_epochs=2, accumulate=2, max_steps=8)

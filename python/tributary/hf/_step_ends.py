@@ -62,6 +62,7 @@ class StepEnds:
         self._partial_at: Optional[int] = None  # the job's pulls at the last read of the ranks, if that has lacked some
         self._held_logs: list[dict] = []  # those of such a read, which the callbacks have not had
         self._end_rehearsal: Optional[Callable[[], None]] = None  # restores `store=`
+        self._has_first_result = False  # whether `_initial` is the state after eval_on_start
         self._has_trained = False
         self._stopping = False
         self._warn = WarnOnce()
@@ -90,10 +91,13 @@ class StepEnds:
         """Is called after the event `on_train_begin`."""
         self.kept.callbacks.begin()
         if self._step == self._trainer._first_step:
-            self._initial = self.kept.save()
-            self._initial_logs = list(self._trainer.state.log_history)
+            self._note_initial()
             if not self.catch_up():
                 self._evaluate_on_start()
+
+    def _note_initial(self) -> None:
+        self._initial = self.kept.save()
+        self._initial_logs = list(self._trainer.state.log_history)
 
     # A process may compute several ranks of a step. Its callbacks then end with the state that one rank gives them.
 
@@ -453,12 +457,15 @@ class StepEnds:
         self._evaluate_on_start()
 
     def _evaluate_on_start(self) -> None:
+        """A rollback keeps its result, because `store=` and the rates go back only with the next batch."""
         trainer = self._trainer
         self._ended = trainer.state.global_step
         self._unwritten.begin()
-        if trainer.args.eval_on_start and self._has_job_figures:
+        if trainer.args.eval_on_start and self._has_job_figures and not self._has_first_result:
             with contextlib.nullcontext() if trainer._leads else self._unwritten.recording():
                 trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
+            self._has_first_result = True
+            self._note_initial()
 
     def _repeat(self, job: JobState, step: int, saved: dict) -> None:
         """`seen` has the events that a process of a job with staleness has had before it took the lead."""
