@@ -80,10 +80,10 @@ def whole_run(seconds: int) -> Row:
 
 ROWS = [
     losses("losses", "default", "one-replica", "bundle", "torchrun-30s", periods=5, seconds=1190),
-    losses("losses:bf16", "default", "bf16", periods=2, seconds=530),
     notices(seconds=400),
     returns(seconds=170),
     machines("bf16:default", "bf16:single", "bf16:clip", "bf16:external", turns=1, seconds=280),
+    machines("bf16:8", turns=1, seconds=200),
     machines("4x4", "4x4+4", turns=1, seconds=330),
     machines("overlap", "clip", turns=1, seconds=320),
     machines("external:overlap", "external:clip", turns=1, seconds=330),

@@ -137,6 +137,7 @@ func (m *measurements) machines() string {
 	add("bf16:default", "bf16:single", "as `bf16:default`, with `--replicas 1`")
 	add("bf16:default", "bf16:clip", "as `bf16:default`, and `clip=` shortens every gradient")
 	add("bf16:default", "bf16:external", "as `bf16:default`, with AdamW in the workers")
+	add("bf16:8", "bf16:8", "as `bf16:default`, on 8 machines")
 	add("4x4", "4x4", "4 machines of 4 processes")
 	add("4x4", "4x4+4", "as `4x4`, and 4 machines that only serve")
 	add("overlap", "overlap", "4 machines of one process, and a backward pass as long as DDP's transfer")
@@ -191,19 +192,8 @@ func (m *measurements) losses() string {
 	add(fairTorchrun, "elastic torchrun, which saves every 30 s")
 	setting := func(name string) float64 { return m.setting("losses", name) }
 	return fmt.Sprintf("The model has %s. On average every %g s, one of %g machines loses power,\n"+
-		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s%s",
-		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t, m.lossesInBFloat16())
-}
-
-// lossesInBFloat16 compares the two types in a run of their own.
-func (m *measurements) lossesInBFloat16() string {
-	const row = "losses:bf16"
-	share := func(variant string) string {
-		s := m.values(row, variant+" share")
-		return s.around(s.mean(), 2)
-	}
-	return fmt.Sprintf("\nIn another run of %g periods, the same model in bfloat16 (`spot:bf16`) keeps %s of its normal speed,\n"+
-		"and `spot:default` %s.\n", m.setting(row, "periods"), share("spot:bf16"), share("spot:default"))
+		"and returns %g s later with its disk. These are the means and ranges of %g such periods.\n\n%s",
+		m.model("losses"), setting("period"), setting("machines"), setting("away"), setting("periods"), t)
 }
 
 func (m *measurements) notices() string {
