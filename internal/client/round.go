@@ -172,8 +172,11 @@ func (p *pushes) moveUp(c *contribution) {
 // catchUp reassigns c to the open step if its own step has already committed and the job accepts late contributions. It
 // reports whether c can still count.
 func (rs *rankSet) catchUp(c *Contribution) bool {
-	if rs.plan.Lag == 0 || c.Step >= rs.closing {
-		return true // the shards will report it if it is late
+	if c.Step >= rs.closing {
+		return true
+	}
+	if rs.plan.Lag == 0 { // The shards report that it is late, unless it waits for a ticket, which may never come.
+		return rs.plan.Tickets == 0
 	}
 	c.Step = rs.closing
 	return rs.stillCounts(c.Version)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"testing"
 
 	"tributary/comm/wire"
@@ -68,6 +69,20 @@ func TestLateAndNext(t *testing.T) {
 		if len(next) != 1 || next[0].first != uint64(staleness) {
 			t.Errorf("staleness %d: %d contributions to step 1", staleness, len(next))
 		}
+	}
+}
+
+// After the last round before a stop, no decision would admit or discard a push that waits for a ticket.
+func TestLatePushAwaitsNoTicket(t *testing.T) {
+	x := newScript(t, func(p *plan.Worker) { p.Clients, p.Tickets, p.Streaming, p.Shrink = 5, 1, false, true }).member()
+	x.give(0, all()...)
+	x.open(0, 3, 4)
+	x.take()
+	x.push(0, 0)
+	x.decide(ledger.Decision{Kind: ledger.Close, Step: 0, Ranks: []ledger.Member{{Worker: "me", Incarnation: 5}, {}}})
+	_, err := x.s.Push(Contribution{Rank: 1, Step: 0, Grad: make([]float32, x.plan.Layout.P)}, x.now)
+	if !errors.Is(err, ErrNotMine) || x.s.pushes.flying(1) {
+		t.Errorf("got %v, and the push is in flight: %v", err, x.s.pushes.flying(1))
 	}
 }
 
