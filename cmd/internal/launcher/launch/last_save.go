@@ -118,6 +118,7 @@ func (l *launcher) lastWorker(ctx context.Context, name string) string {
 
 // awaitOwnSaves waits while a script of this launcher leads a finished job, until ctx ends.
 func (l *launcher) awaitOwnSaves(ctx context.Context) {
+	l.saves.catchUp()
 	for _, job := range l.saves.jobs() {
 		if !l.saves.ownPart(job).phase.leaderRuns() {
 			continue

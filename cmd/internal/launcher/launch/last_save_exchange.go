@@ -34,6 +34,7 @@ type saveExchange struct {
 
 	mu      sync.Mutex // guards the following fields
 	running bool
+	scripts []*process
 	own     map[string]*ownSave // by job
 	heard   map[reportKey]saveReport
 }
@@ -161,7 +162,19 @@ func (x *saveExchange) noteExit(p *process, byItself bool) {
 }
 
 // noteStart takes note that the launcher's scripts run.
-func (x *saveExchange) noteStart() { x.change(func() { x.running = true }) }
+func (x *saveExchange) noteStart(scripts ...*process) {
+	x.change(func() { x.running, x.scripts = true, scripts })
+}
+
+// catchUp takes note of the entries that the scripts have written since their journals were last read.
+func (x *saveExchange) catchUp() {
+	x.mu.Lock()
+	scripts := x.scripts
+	x.mu.Unlock()
+	for _, p := range scripts {
+		p.passEntries()
+	}
+}
 
 // noteEnd takes note that no script runs, and whether the launcher would start another.
 func (x *saveExchange) noteEnd(mayRepeat bool) {

@@ -134,6 +134,20 @@ func unlistedLauncher(ctx context.Context, brokers *memoryCluster, c *Cmd) *laun
 	return l
 }
 
+func TestSignalBeforeTheLeadersJournalIsRead(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := unlistedLauncher(t.Context(), &memoryCluster{}, &Cmd{})
+		script := &process{folder: t.TempDir(), onEntry: l.saves.noteEntry}
+		l.saves.noteStart(script)
+		script.begin()
+		script.journal.Add(attach.Entry{Event: attach.Led, Job: jobName})
+		end := time.AfterFunc(10*time.Second, func() { l.saves.noteExit(script, true) })
+		if l.awaitOwnSaves(t.Context()); end.Stop() {
+			t.Error("the launcher has not waited for the last save")
+		}
+	})
+}
+
 // A launcher without a list listens only once its script serves the job, so it misses the leader's first reports.
 func TestLastSaveAfterAShortJob(t *testing.T) {
 	host, guest := &Cmd{Host: "a"}, &Cmd{}

@@ -62,10 +62,12 @@ type process struct {
 
 	onEntry func(*process, attach.Entry) // is called once with each entry of the journals
 
+	reading sync.Mutex     // is held to change the next two fields, and by other goroutines to read them
+	journal attach.Journal // of the present start
+	seen    int            // the number of its entries that onEntry has got
+
 	// Only the goroutine that runs the process uses these fields.
 	starts   int
-	journal  attach.Journal
-	seen     int       // the number of its entries that onEntry has got
 	joinedAt time.Time // when the present start began to train; zero if it has not
 	reused   string    // the job of the last event [attach.Reused]
 	served   []string  // the jobs that the present start has trained
@@ -96,14 +98,15 @@ func (p *process) snapshot() processState {
 // begin prepares a start of the process, and returns the environment variables of that start.
 func (p *process) begin() []string {
 	p.starts++
-	p.seen = 0
 	p.served = nil
 	p.led = nil
 	p.joinedAt = time.Time{}
 	if !p.python {
 		p.joinedAt = time.Now()
 	}
-	p.journal = attach.Journal(filepath.Join(p.folder, fmt.Sprintf("journal-%d-%d", p.index, p.starts)))
+	p.reading.Lock()
+	p.journal, p.seen = attach.Journal(filepath.Join(p.folder, fmt.Sprintf("journal-%d-%d", p.index, p.starts))), 0
+	p.reading.Unlock()
 	// A cleaner of temporary files may have removed the folder. The script also trains without a journal.
 	_ = os.MkdirAll(p.folder, 0o700)
 	_ = os.WriteFile(string(p.journal), nil, 0o600)
@@ -155,14 +158,22 @@ func (p *process) await(exited <-chan error) error {
 	}
 }
 
-// readJournal brings the state up to date, and returns a [stepTimeout] if the process has timed out.
-func (p *process) readJournal() (timeout error) {
-	jobs := map[string]attach.Entry{}
+// passEntries gives the journal's new entries to onEntry, and returns all entries. Any goroutine may call it.
+func (p *process) passEntries() []attach.Entry {
+	p.reading.Lock()
+	defer p.reading.Unlock()
 	entries := p.journal.Entries()
-	p.noteLoads(entries)
 	for ; p.seen < len(entries); p.seen++ {
 		p.onEntry(p, entries[p.seen])
 	}
+	return entries
+}
+
+// readJournal brings the state up to date, and returns a [stepTimeout] if the process has timed out.
+func (p *process) readJournal() (timeout error) {
+	jobs := map[string]attach.Entry{}
+	entries := p.passEntries()
+	p.noteLoads(entries)
 	for _, e := range entries {
 		switch e.Event {
 		case attach.Reused:

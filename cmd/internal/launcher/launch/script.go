@@ -168,7 +168,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		}
 		return err
 	})
-	l.saves.noteStart()
+	l.saves.noteStart(watcher.processes...)
 	ends := make([]scriptEnd, l.cmd.Nproc)
 	var running sync.WaitGroup
 	running.Add(len(ends))
