@@ -197,10 +197,16 @@ func (s *Session) Err() error {
 		return s.haltError()
 	case s.plan == nil && s.joining.waitText == "":
 		return nil // The Welcome is on its way, and the step of a stop can be named only with its record.
-	case s.led.AtStop() && !s.led.Moving && !s.led.Final && len(s.pushes.flight.all) == 0:
+	case s.led.AtStop() && !s.led.Moving && !s.finishesAtStop() && len(s.pushes.flight.all) == 0:
 		return fmt.Errorf("%w at step %d: %s", ErrStopped, s.updateCount(s.led.SavedSteps()), s.led.Reason)
 	}
 	return nil
+}
+
+// finishesAtStop reports whether the stop that the job has reached is its end, as is a stop during its last step. The
+// plan may be older than the steps of a job that was made longer.
+func (s *Session) finishesAtStop() bool {
+	return s.led.Final || s.plan != nil && s.plan.Steps > 0 && s.led.SavedSteps() == s.plan.Steps && s.led.Reason != ledger.MadeLonger
 }
 
 // Plan returns the job's plan, or nil before the coordinator's welcome.

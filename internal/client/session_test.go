@@ -1074,6 +1074,20 @@ func TestStopped(t *testing.T) {
 	}
 }
 
+func TestStopDuringTheLastStep(t *testing.T) {
+	for reason, want := range map[string]error{"asked to": nil, ledger.MadeLonger: ErrStopped} {
+		x := pushing(t, func(p *plan.Worker) { p.Steps = 1 })
+		for pushed := x.said(wire.Push); len(pushed) > 0; pushed = append(pushed[1:], x.said(wire.Push)...) {
+			x.ack(pushed[0], wire.LevelApplied)
+		}
+		x.decide(ledger.Decision{Kind: ledger.Stop, Step: 1, Reason: reason})
+		x.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
+		if err := x.s.Err(); !errors.Is(err, want) {
+			t.Errorf("%s: before the job has finished, got %v, want %v", reason, err, want)
+		}
+	}
+}
+
 // The decisions of a stopped job can overtake the Welcome. The error must still count rounds, not fragments.
 func TestStopBeforeWelcome(t *testing.T) {
 	x := newScript(t, func(p *plan.Worker) { p.Closing.Fragments = 3 })

@@ -126,6 +126,9 @@ func (s *State) checkOwners() error {
 // AtStop reports whether the job is stopped and has a checkpoint at its stop step.
 func (s *State) AtStop() bool { return s.Stopped && !s.CatchingUp && s.Newest().Step == s.StopAt }
 
+// MadeLonger is the stop reason of a finished job that has got further steps, until the job is resumed.
+const MadeLonger = "it was made longer"
+
 // StoppedInPlace reports whether the current timeline has had a stop in place, after which no shard takes a step.
 func (s *State) StoppedInPlace() bool { return s.Stopped && s.InPlace == s.Timeline && s.Timeline > 0 }
 

@@ -168,7 +168,7 @@ func (st *stopping) jobState() watch.State {
 		return watch.Finished
 	case st.moving():
 		return watch.Running
-	case st.led.AtStop() && !st.led.Moving && !st.led.Final:
+	case st.led.AtStop() && !st.led.Moving && st.dueFinish() == nil:
 		return watch.Stopped
 	case st.underway():
 		return watch.Stopping

@@ -13,6 +13,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/core/ledger"
 	"tributary/internal/core/watch"
 	"tributary/job"
 )
@@ -112,7 +113,7 @@ func (s *submitter) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, 
 		e = q.addTypes(s.addStepTimeout(e, rec), rec)
 		switch ending := fmt.Sprint(status.Checkpoint, " ", status.Reason); {
 		case statusErr != nil || !admin.IsCurrent(&status, rec):
-		case e.isEmpty() && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == admin.MadeLonger):
+		case e.isEmpty() && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == ledger.MadeLonger):
 			return rec, admin.Continue(ctx, nc, rec, "")
 		case e.isEmpty():
 			return rec, nil
