@@ -169,6 +169,8 @@ def with_lightning(net, divides, **options):
     import pytorch_lightning
     import torchmetrics
 
+    led = []  # In another rank's batch, is_global_zero is false even in the leader.
+
     class Module(pytorch_lightning.LightningModule):
         def __init__(self):
             super().__init__()
@@ -181,6 +183,9 @@ def with_lightning(net, divides, **options):
 
         def training_step(self, batch):
             return net(**batch)["loss"]
+
+        def on_validation_start(self):
+            led.append(trainer.is_global_zero)
 
         def validation_step(self, batch, batch_idx, dataloader_idx=0):
             loss, logits = net(**batch).values()
@@ -202,11 +207,11 @@ def with_lightning(net, divides, **options):
                 append("metrics", [f"{trainer.state.stage.value} at {self.global_step}", [values, digest(self.outputs)]])
             self.outputs.clear()
 
-        test_step, on_test_end = validation_step, on_validation_end
+        on_test_start, test_step, on_test_end = on_validation_start, validation_step, on_validation_end
 
     trainer = lightning_trainer(max_epochs=2, limit_train_batches=STEPS // 2, limit_test_batches=BATCHES - 1, num_sanity_val_steps=1)
     tributary.lightning.adopt(trainer, ranks=RANKS, **options, **({"divide_evaluation": True} if divides else {}))
-    net.leads = lambda: trainer.is_global_zero
+    net.leads = lambda: led[-1]
     module = Module()
     trainer.fit(module, loader(0), [loader(1), loader(2)])
     trainer.test(module, loader(3), verbose=False)

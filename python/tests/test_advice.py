@@ -282,15 +282,17 @@ class Launcher(test_run.Launch):
         self.result(self.run_to_end("-n", "1", "fit.py"))
 
     def test_full_tables(self):
-        self.script("""
-            s = tributary.join("j", {"w": np.ones(8)}, rule="sgd", lr=0.1, steps=12, settings={"embeddings": {"user": {"dim": 4}}, **eval(sys.argv[1])})
+        script = """
+            s = tributary.join("j", {"w": np.ones(8)}, rule="sgd", lr=0.1, steps=12, settings={"embeddings": {"user": {"dim": 4}}, **SETTINGS})
             while True:
                 ids = np.arange(200) + 200 * s.pull().step
                 s.push(0, {"w": np.ones(8)}, embeddings={"user": (ids, np.ones((200, 4), np.float32))})
-        """)
-        out = self.run_to_end("-n", "1", "--max-restarts", "0", "fit.py", "{'embedding_memory': '64KiB', 'shards': 2}", code=1)
+        """
+        self.script(script.replace("SETTINGS", "{'embedding_memory': '64KiB', 'shards': 2}"))
+        out = self.run_to_end("-n", "1", "--max-restarts", "0", "fit.py", code=1)
         advised = re.search(r"with settings=(\{.*?\}) in the script, the same command resumes it", out)
-        self.assertIn("finished after 12 steps", self.run_to_end("-n", "1", "fit.py", advised[1]))
+        self.script(script.replace("SETTINGS", advised[1]))
+        self.assertIn("finished after 12 steps", self.run_to_end("-n", "1", "fit.py"))
 
     def test_job_of_another_cluster_is_stopped(self):
         cluster = test_embeddings.cluster

@@ -309,7 +309,7 @@ class Pretrained(Study):
 @long
 class Guide(unittest.TestCase):
     def test_its_commands(self):
-        blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / "fine-tuning.md").read_text(), re.S)
+        blocks = re.findall(r"```shell\n(.*?)```", (ROOT / "docs" / "fine-tuning.md").read_text(), re.S)
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
         script = "".join(block for block in blocks if "pip install" not in block and "torchrun" not in block)
