@@ -41,7 +41,7 @@ type audit struct {
 	holders   map[holder]bool
 	masks     map[string]string // the payloads of a secure sum, by their masked zeros
 	promises  map[promise]bool
-	binding   map[int]stepOf        // by shard, the step that it last promised not to commit, so that the job can stop there
+	binding   map[shardOf]uint64    // the step that a shard last promised not to commit, so that the job can stop there
 	endings   map[uint64]ending     // by timeline, the steps and client states that it had when it ended
 	partial   []ledger.CheckpointID // checkpoints that the latest restore abandoned; they may be incomplete
 	tables    tablesAudit
@@ -89,7 +89,7 @@ type rankStep struct {
 }
 
 func (a *audit) init(w *world, g *golden) {
-	*a = audit{w: w, promises: map[promise]bool{}, binding: map[int]stepOf{}, copied: map[ledger.Part]bool{}, golden: g, endings: map[uint64]ending{}, inputs: map[input]uint32{}, published: map[published]uint32{}, whole: map[uint64]uint32{}, states: map[rankStep]string{}, closes: map[stepOf][]shard.Input{},
+	*a = audit{w: w, promises: map[promise]bool{}, binding: map[shardOf]uint64{}, copied: map[ledger.Part]bool{}, golden: g, endings: map[uint64]ending{}, inputs: map[input]uint32{}, published: map[published]uint32{}, whole: map[uint64]uint32{}, states: map[rankStep]string{}, closes: map[stepOf][]shard.Input{},
 		rounds: map[stepOf]*ledger.Round{}, computed: map[int][]computation{}, could: map[stepOf]map[int][]int{}, closed: map[uint64]stepOf{}, pairs: map[pairKey]*pair{}, counted: map[counted]bool{}, solutions: map[stepOf]uint32{}, losses: map[clientStep]said{}, clients: clientStates{map[clientOf]string{}, map[int][]keptState{}}, rotten: map[ledger.CheckpointID]bool{}}
 	a.stops = newStopsAudit()
 	a.holders = map[holder]bool{}
@@ -143,7 +143,7 @@ func (a *audit) shardDid(r *driven, k int, outs []shard.Out) {
 		case o.H.Kind == wire.Held && o.H.Lo <= o.H.Step && !l.backup:
 			at := stepOf{o.H.Timeline, o.H.Step}
 			if a.promises[promise{anyShard, at}] = true; o.H.Free <= at.step {
-				a.promises[promise{k, at}], a.binding[k] = true, at
+				a.promises[promise{k, at}], a.binding[shardOf{k, at.timeline}] = true, at.step
 			}
 		}
 	}

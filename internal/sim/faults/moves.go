@@ -146,6 +146,12 @@ type promise struct {
 	stepOf
 }
 
+// shardOf is a shard on one timeline. A deposed owner may still make promises on an older one.
+type shardOf struct {
+	shard    int
+	timeline uint64
+}
+
 // anyShard, as promise.shard, records only that some chunk of some shard has not committed the step. That suffices for
 // a stop in place, in which shards save their chunks at whatever step each has reached.
 const anyShard = -1
@@ -169,7 +175,8 @@ func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 		return
 	}
 	for k := range led.Owners {
-		earlier := a.binding[k].timeline == led.Timeline && a.binding[k].step <= d.Step // A promise for an earlier step also blocks the later ones.
+		step, bound := a.binding[shardOf{k, led.Timeline}]
+		earlier := bound && step <= d.Step // A promise for an earlier step also blocks the later ones.
 		if !earlier && !a.promises[promise{k, stepOf{led.Timeline, d.Step}}] {
 			a.w.fail("the job stops at step %d without a promise of the owner of shard %d", d.Step, k)
 		}
