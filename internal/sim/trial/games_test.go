@@ -169,14 +169,14 @@ func TestMarginsDecide(t *testing.T) {
 
 func TestRefusedGames(t *testing.T) {
 	for sets, want := range map[string]string{
-		"objective=saddle; staleness=2":                                                         "move from the same version: want 0",
-		"optimizer.rule=optimistic; staleness=-1":                                               "move from the same version: want 0",
-		"objective=saddle; closing={quorum: 1, late: count}":                                    "want drop",
-		"optimizer.rule=cgo":                                                                    "needs a player that maximises",
-		"objective=dann":                                                                        "has no parameters there: want mlp or cnn",
-		"objective={rule: nash, hyper: {actions: [3, 0]}}":                                      "player 2 has 0",
-		"objective={rule: nash, hyper: {payoffs: [1]}}":                                         "want 192",
-		"objective={rule: saddle, hyper: {matrix: [1]}}":                                        "do not fill 10 rows",
+		"objective=saddle; staleness=2":                      "move from the same version: want 0",
+		"optimizer.rule=optimistic; staleness=-1":            "move from the same version: want 0",
+		"objective=saddle; closing={quorum: 1, late: count}": "want drop",
+		"optimizer.rule=cgo":                                 "needs a player that maximises",
+		"objective=dann":                                     "has no parameters there: want mlp or cnn",
+		"objective={rule: nash, hyper: {actions: [3, 0]}}":   "player 2 has 0",
+		"objective={rule: nash, hyper: {payoffs: [1]}}":      "want 192",
+		"objective={rule: saddle, hyper: {matrix: [1]}}":     "do not fill 10 rows",
 		"objective={rule: saddle, hyper: {matrix: [1, 2], rows: 1}}; optimizer.project=simplex": "objective.x has rows of one element",
 		"objective=nash; optimizer.rule=sgd":                                                    "want project: simplex",
 		"objective=nash; optimizer.project=ball":                                                "leave out project",
@@ -185,9 +185,9 @@ func TestRefusedGames(t *testing.T) {
 		"optimizer={rule: optimistic, hyper: {mode: exp_concave}, project: box}":                "want a ball",
 		"optimizer.project=simplx":                                                              `did you mean "simplex"`,
 		"optimizer.rule=sam; optimizer.hyper.only=[head]":                                       "matches no tensor",
-		"model.kind=none":                                                                       "such as nash or cosmo",
-		"objective=cosmo; data.name=none":                                                       "want a csv file",
-		smallNet + "objective=cdan; data.name=digits":                                           "data.name=domains",
+		"model.kind=none":                             "such as nash or cosmo",
+		"objective=cosmo; data.name=none":             "want a csv file",
+		smallNet + "objective=cdan; data.name=digits": "data.name=domains",
 	} {
 		if _, err := compiled(sets); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %v, want one line with %q", sets, err, want)
