@@ -224,16 +224,49 @@ class Ranks(Launch):
                 self.last = float(outputs["loss"])
                 self.scale = self.scale if self.follows else 1 / self.last
 
+        class InTheLoss(Steered):
+            def training_step(self, x):
+                last = self.trainer.callback_metrics.get("of the epoch", 1.0)
+                self.log("of the epoch", x.mean(), on_step=False, on_epoch=True, sync_dist=self.follows)
+                return super().training_step(x) / last
+
+        class Deciding(Steered):
+            def on_train_epoch_end(self):
+                value = self.trainer.callback_metrics["all" if self.follows else "own"]
+                self.trainer.should_stop = self.trainer.strategy.reduce_boolean_decision(bool(value < 0))
+
         class Gathering(Steered):
             def on_after_backward(self):
                 self.shown = self.trainer.callback_metrics["all"] if self.follows else self.all_gather(self.weight.grad)
 
         for kind, text in {Early: "acts on 'all' before the step's update", Late: "sets self.scale, .* by 'own', which differs by rank",
-                           ByBatch: "sets self.scale, .* from one rank's batch", Gathering: "all_gather in a training batch"}.items():
+                           ByBatch: "sets self.scale, .* from one rank's batch", Gathering: "all_gather in a training batch",
+                           InTheLoss: "may compute the loss by 'of the epoch'", Deciding: "decides for all processes by 'own'"}.items():
             with self.subTest(text):
+                name, options = kind.__name__.lower(), {"accumulate_grad_batches": 2, "max_epochs": 2}
                 with self.assertRaisesRegex(tributary.Refused, text):
-                    self.fit(kind(follows=False), f"steers-{kind.__name__.lower()}", accumulate_grad_batches=2)
-                self.assertEqual(self.fit(kind(follows=True), f"follows-{kind.__name__.lower()}", accumulate_grad_batches=2).global_step, 2)
+                    self.fit(kind(follows=False), f"steers-{name}", **options)
+                self.assertEqual(self.fit(kind(follows=True), f"follows-{name}", **options).global_step, 4)
+
+    def test_a_monitor_between_accumulated_batches_is_refused(self):
+        def fit(job, **options):
+            saver = lit.pl.callbacks.ModelCheckpoint(monitor="mean", **options)
+            module = Module(lambda module, x: module.log("mean", x.mean(), sync_dist=True))
+            self.fit(module, job, accumulate_grad_batches=2, enable_checkpointing=True, callbacks=[saver])
+            return saver
+
+        with self.assertRaisesRegex(tributary.Refused, "would compare 'mean' between accumulated batches"):
+            fit("between", every_n_train_steps=1)
+        self.assertTrue(os.path.exists(fit("after").best_model_path))
+
+    def test_loaders_without_shares_need_sync_dist(self):
+        class Iterating(Module):
+            def validation_step(self, dataloader_iter):
+                self.log("mean", next(dataloader_iter)[0].mean(), sync_dist=self.follows, batch_size=1)
+
+        with self.assertRaisesRegex(tributary.Refused, "its loaders cannot be divided"):
+            self.fit(Iterating(follows=False), "unshared", limit_val_batches=1)
+        self.assertEqual(self.fit(Iterating(follows=True), "synced", limit_val_batches=1).callback_metrics["mean"], VALUES.mean())
 
     def test_a_logged_gradient_is_the_mean_or_refused(self):
         class OfOneRank(Module):

@@ -264,6 +264,11 @@ class Figures:
             if result is not None and result.is_tensor and name in _names_of(result):
                 yield key, result
 
+    def epoch_names(self) -> list[str]:
+        """Returns the names of the epoch's figures that training batches have logged."""
+        results = map(self._trainer.fit_loop.epoch_loop._results.get, self._sums.save())
+        return [x.meta.forked_name(False) for x in results if x is not None and x.meta.on_epoch]
+
     def incomplete(self) -> set[str]:
         """Returns the names of the numbers with `sync_dist` whose last batch the other ranks have yet to push."""
         results = self._trainer.fit_loop.epoch_loop._results

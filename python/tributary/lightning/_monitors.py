@@ -46,10 +46,10 @@ class Monitors:
             yield
 
     def end_epoch(self) -> None:
-        """Notes the training's figures, which a validation in the next epoch may still monitor."""
-        for c in (*self._stoppers, *self._savers):
-            if values := self._figures.of_each_rank(c.monitor, ends_epoch=True):
-                self._others[c.monitor] = values[1:]
+        """Notes the training's figures, which the next epoch may still monitor, or steer by."""
+        for name in (*self._figures.epoch_names(), *(c.monitor for c in (*self._stoppers, *self._savers))):
+            if values := self._figures.of_each_rank(name, ends_epoch=True):
+                self._others[name] = values[1:]
 
     def of_each_rank(self, name: str, own: Any) -> list[float]:
         """Returns a figure by rank, or [] if it is the same for all. `own` is its value in this process."""
