@@ -40,13 +40,17 @@ class Client:
         return float(parameters[0][self.number]), 1 + tributary.client_state().get("visits", Visits()).count, {}
 
 
-class WithoutCounter(Client):
+class Private(Client):
+    """A private job has no integer arrays, and no state in its clients."""
+
     def get_parameters(self, config):
         return super().get_parameters(config)[:1]
 
     def fit(self, parameters, config):
-        arrays, examples, metrics = super().fit([parameters[0], 0], config)
-        return arrays[:1], examples, metrics
+        return [(parameters[0] + TARGETS[self.number]) / 2], 5 + self.number, {}
+
+    def evaluate(self, parameters, config):
+        return float(parameters[0][self.number]), 1, {}
 
 
 class Hooks:
@@ -89,7 +93,7 @@ def executor_of(kind):
 def main(names, processes=None, kind=None):
     with executor_of(kind) if kind else contextlib.nullcontext() as executor:
         options = {"processes": int(processes), "executor": executor} if processes else {}
-        results = {name: tributary.simulate(WithoutCounter if name == "privacy" else Client, **JOBS[name], **options) for name in names.split(",")}
+        results = {name: tributary.simulate(Private if name == "privacy" else Client, **JOBS[name], **options) for name in names.split(",")}
     print(json.dumps({name: [x.digest[:12], x.rounds] for name, x in results.items()}))
 
 

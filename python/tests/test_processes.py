@@ -24,7 +24,7 @@ RELEASED = {
     "FedYogi": "be94c3a418ec",
     "FedBuff": "eb385d1eb0bf",
     "FedMedian": "11ccaa349687",
-    "privacy": "ad9d6c5ba611",
+    "privacy": "45d7ac701bad",
     "hooks": "e97e8b946b15",
     "nodes": "04c78841570e",
 }
