@@ -46,11 +46,11 @@ long-e2e-training: ## real processes: the results of each kind of job
 long-e2e-commands: ## real processes: commands, large clusters, and all other tests of e2e
 	$(LONG_TEST) -run $(call e2e_tests,*) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./internal/test/e2e
 
-long-pages: ## the commands of all pages
-	TRIBUTARY_LONG=1 $(MAKE) test-pages
+long-pages: python-current ## the commands of all pages
+	PYTHON="$(CURRENT_PYTHON)" TRIBUTARY_LONG=1 $(MAKE) test-pages
 
-long-browser: ## all web pages in Chromium; needs a PYTHON with torch
-	PYTHON="$(PYTHON)" TRIBUTARY_LONG=1 $(MAKE) test-browser
+long-browser: python-current ## all web pages in Chromium
+	PYTHON="$(CURRENT_PYTHON)" TRIBUTARY_LONG=1 $(MAKE) test-browser
 
 long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 	.ci/lint-kubernetes
@@ -86,7 +86,7 @@ RESEARCH_MODULES = test_loss% $(EXAMPLE_MODULES)
 LOOP_MODULES = test_conformance test_differential test_launched_draws test_shared_draws
 LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS) --only-long
 
-long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next four do
+long-python-launcher: build python-current ## tributary run on one and several machines
 	$(LONG_PYTHON) $(filter $(LAUNCHER_MODULES),$(LONG_MODULES))
 
 long-python-loops: build python-current ## idioms of training scripts, and a few drawn scripts
@@ -102,13 +102,11 @@ long-python-package: build python-current ## trainers, process groups, federated
 long-python-pypi: build python-current ## the wheel and its extras in a plain virtual environment; pip downloads the newest torch
 	$(LONG_PYTHON) test_pypi
 
-long-papers: build ## every command of the table of methods; ROWS=swats selects rows by a pattern; needs micromamba
-	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium=1.2.3"
+long-papers: build ## every command of the table of methods; ROWS=swats selects rows by a pattern
+	$(MAKE) python-current CURRENT_PACKAGES="$(CURRENT_PACKAGES) gymnasium==1.4.0"
 	PATH="$(CURDIR)/bin:$(dir $(CURRENT_PYTHON)):$$PATH" PYTHONPATH="$(CURDIR)/python:$(CURDIR)/python/tests/startup" OMP_NUM_THREADS=1 TRIBUTARY_PAPERS=1 \
 		TRIBUTARY_PS="$(CURDIR)/bin/ps" TRIBUTARY_WORKER="$(CURDIR)/bin/worker" \
 		$(LONG_TEST) -count=1 -timeout 3h -run 'TestPapersCommands/($(ROWS))' ./cmd/internal/commands/catalog
-
-long-python-old: test-python ## the core of the package with the torch of PYTHON
 
 soak-faults: faults ## make faults
 
@@ -135,17 +133,12 @@ soak-kernels: ## the update and aggregation rules with the loops of other proces
 soak-fuzz: fuzz ## make fuzz
 
 NEWEST_ENV ?= $(dir $(CURRENT_ENV))python-newest
-NEWEST_PACKAGES = pandas $(foreach pin,$(CURRENT_PACKAGES),"$(subst =,>=,$(pin))")
-DRAWN_MODULES = $(LOOP_MODULES) test_learners test_machines_drawn
+NEWEST_PACKAGES = pandas $(foreach pin,$(CURRENT_PACKAGES),"$(subst ==,>=,$(pin))")
 
 python-newest:
-	micromamba create -y -q -p "$(NEWEST_ENV)" -c conda-forge $(NEWEST_PACKAGES)
-	$(NEWEST_ENV)/bin/python -m pip install -q $(foreach pin,$(CURRENT_PYPI),"$(subst ==,>=,$(pin))")
+	python3 -m venv --clear "$(NEWEST_ENV)"
+	$(NEWEST_ENV)/bin/python -m pip install -q $(NEWEST_PACKAGES)
 	$(NEWEST_ENV)/bin/python -c "$(CURRENT_IMPORTS)"
 
-soak-python-newest: build python-newest ## all modules with hundreds of draws and the newest packages; needs micromamba
+soak-python-newest: build python-newest ## all modules with hundreds of draws and the newest packages
 	TRIBUTARY_SOAK=1 $(NEWEST_ENV)/bin/python $(PYTHON_TESTS)
-
-soak-python-old: build ## all modules with the torch of PYTHON
-	TRIBUTARY_LONG=1 $(PYTHON) $(PYTHON_TESTS) $(filter-out $(DRAWN_MODULES),$(PYTHON_MODULES))
-	$(PYTHON) $(PYTHON_TESTS) $(DRAWN_MODULES)

@@ -37,7 +37,7 @@ jobs:
         stage: ${{ fromJSON(needs.stages.outputs.list) }}
     # .ci/run installs Debian's packages as root. The pages need namespaces, and compose needs a container engine.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --volume /var/lib/docker
     steps:
       - uses: actions/checkout@v4
@@ -54,11 +54,13 @@ jobs:
           restore-keys: |
             go-${{ hashFiles('go.sum') }}-${{ matrix.stage }}-
             go-${{ hashFiles('go.sum') }}-
-      - if: contains(matrix.stage, 'python') || matrix.stage == 'long-e2e-storage'
-        uses: mamba-org/setup-micromamba@v2
+      # The image has no current Python. The stage long-e2e-storage also takes rclone from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          init-shell: none
+          environment-name: ci
+          create-args: python=3.15
       - run: .ci/run --strict ${{ matrix.stage }}
+        shell: bash -el {0}
 
   release:
     if: startsWith(github.ref, 'refs/tags/v')
@@ -68,8 +70,9 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26" # Its latest patch has the security fixes; go.mod names only the oldest that works.
+          go-version: "1.27" # Its latest patch has the security fixes; go.mod names only the oldest that works.
           check-latest: true
+      - uses: actions/setup-python@v5
       - name: The tag names the package's version
         run: grep -x "__version__ = \"${GITHUB_REF_NAME#v}\"" python/tributary/__init__.py
       - name: Wheels and source archive

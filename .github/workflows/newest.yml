@@ -1,4 +1,4 @@
-# The other workflow takes its packages from conda-forge, which gets new releases later than pip does.
+# The other workflow pins the versions of its packages.
 name: Newest torch and frameworks
 
 on:
@@ -19,10 +19,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-python@v5
-        with:
-          python-version: "3.13"
       - name: Install the newest releases
         run: |
           pip install --no-cache-dir --upgrade torch numpy transformers accelerate datasets pytorch-lightning \
@@ -30,6 +28,6 @@ jobs:
           pip list
       # Without these modules, test_quantization_libraries.py would skip itself.
       - run: python -c "import bitsandbytes, torchao, peft"
-      - run: make test-python-current CURRENT_PYTHON=python
+      - run: make test-python CURRENT_PYTHON=python
       - name: Compare further seeds with DDP
         run: TRIBUTARY_LONG=1 python python/tests/run.py --only-long test_conformance

@@ -3,7 +3,6 @@
 After Ctrl-C or a crash, the same command continues the study. Delete runs/study to start over.
 """
 
-import importlib
 import statistics
 import sys
 
@@ -12,9 +11,7 @@ from digit_clients import CLIENTS, evaluate, make_client
 
 import tributary
 
-STRATEGIES = ["FedAvg", "FedAvgM", "FedYogi"]
-if hasattr(importlib.import_module("torch.optim.optimizer"), "register_optimizer_step_pre_hook"):  # since torch 2.0
-    STRATEGIES.append("SCAFFOLD")  # It corrects the steps of the same training loop.
+STRATEGIES = ["FedAvg", "FedAvgM", "FedYogi", "SCAFFOLD"]  # SCAFFOLD corrects the steps of the same training loop.
 SEEDS = (1, 2, 3)
 
 

@@ -90,7 +90,7 @@ class PlainGrid:
     run = mock.Mock(run_id=1)
 
     def __init__(self, client_app, contexts):
-        self.client_app, self.contexts, self.replies = client_app, contexts, []
+        self.client_app, self.contexts, self.replies = client_app, contexts, {}
 
     def get_node_ids(self):
         return list(self.contexts)
@@ -99,8 +99,11 @@ class PlainGrid:
         return [self.client_app(copy.deepcopy(m), self.contexts[m.metadata.dst_node_id]) for m in messages]
 
     def push_messages(self, messages):
-        self.replies += self.send_and_receive(messages)
-        return range(len(self.replies) - len(messages), len(self.replies))
+        for number, message in enumerate(messages, len(self.replies)):
+            vars(message.metadata)["_message_id"] = str(number)
+        ids = [message.metadata.message_id for message in messages]
+        self.replies.update(zip(ids, self.send_and_receive(messages)))
+        return ids
 
     def pull_messages(self, ids):
         return [self.replies[id] for id in ids]

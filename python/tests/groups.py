@@ -16,7 +16,7 @@ import torch.distributed as dist
 
 from cluster import Cluster
 
-AVAILABLE = not torch.__version__.startswith("1.") and importlib.util.find_spec("transformers") is not None
+AVAILABLE = importlib.util.find_spec("transformers") is not None
 PROCESSES = multiprocessing.get_context("fork")
 TOKENS = torch.randint(37, (96, 8), generator=torch.Generator().manual_seed(1))
 torch.set_num_threads(1)

@@ -100,7 +100,7 @@ HABITS = {
         "none": Idiom(),
         "write after the step": Idiom(after_step=SHRINK, refused="weight-write"),
         "write with the optimizer in the workers": Idiom(optimizer="options['rule'] = 'external'", after_step=SHRINK, needs=PLAIN_UPDATE),
-        "step hook": Idiom(optimizer=f"if torch.__version__ >= '2': inner[-1].register_step_post_hook(lambda *_: {SHRINK})", needs=PLAIN_UPDATE),
+        "step hook": Idiom(optimizer=f"inner[-1].register_step_post_hook(lambda *_: {SHRINK})", needs=PLAIN_UPDATE),
         "late gradients": Idiom(after_backward="if version() < 2: model.head.bias.grad = None"),
         "gradients in turns": Idiom(after_backward="(model.head.bias if version() % 2 else model.head.weight).grad = None"),
         "unfrozen": Idiom(model="model.head.bias.requires_grad_(False)", optimizer="inner[-1].param_groups[-1]['params'].append(model.head.bias)",

@@ -257,10 +257,10 @@ class Tables(Case):
 
         ids = torch.tensor(want[0])
         with self.refused(r"a trace cannot read .* call the module's load\(file\) first", tributary.TributaryError):
-            torch.jit.trace(model, ids)
+            torch.jit._trace.trace(model, ids)
         opt.close()
         model.load(exported("rows"))
-        self.assertEqual(torch.jit.trace(model, ids[:1])(ids).tolist(), want[1])
+        self.assertEqual(torch.jit._trace.trace(model, ids[:1])(ids).tolist(), want[1])
 
     def test_rows_of_a_cluster_that_has_ended(self):
         file, ids = test_embeddings.cluster.path("local.safetensors"), torch.tensor([1, 2])

@@ -283,8 +283,6 @@ class Timing(Loops):
         self.assertRaisesRegex(tributary.Refused, "repeat the write after the loop", self.train, after=decay)
 
     def test_data_acts_as_before_under_compile(self):
-        if not hasattr(torch, "compile") or torch.__version__ < "2.4":
-            self.skipTest("NOT RUN: this torch cannot compile")
         model = scaled()
         self.wrap(model, adamw(model))
         self.assertEqual(torch.compile(lambda: model.scale.data * 2, backend="eager", fullgraph=True)().item(), 1)

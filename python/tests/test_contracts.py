@@ -20,7 +20,6 @@ from tributary._base.once import WarnOnce
 from tributary._frameworks import csv_logs, first_process, private_names
 
 PACKAGE = pathlib.Path(tributary.__file__).parent
-IS_CHECKED = torch.__version__ >= private_names.SINCE["torch"]
 
 # The private names that need no contract, by the reason.
 EXEMPT = {
@@ -71,7 +70,6 @@ class Source(unittest.TestCase):
         names, of_flower = used_names.in_folder(PACKAGE), used_names.in_file(PACKAGE / "_flower" / "contract.py").used
         self.assertEqual(names.used - names.defined - listed("hf", "lightning") - of_flower, set())
 
-    @unittest.skipUnless(IS_CHECKED, "NOT RUN: this version of torch is not checked")
     def test_names_that_torch_has_too(self):
         optimizer = torch.optim.SGD([torch.zeros(1)], 1)
         objects = (torch.zeros(1), torch.nn.Module(), optimizer, torch.optim.lr_scheduler.StepLR(optimizer, 1), torch.utils.data.DataLoader([0]))
@@ -103,11 +101,10 @@ class Checks(unittest.TestCase):
 
     def test_the_installed_versions_get_no_warning(self):
         installed = [name for name in private_names.USES if importlib.util.find_spec(name.partition(".")[0])]
-        for name in installed if IS_CHECKED else ["torch"]:
+        for name in installed:
             importlib.import_module(name)
             self.assertEqual(self.warnings(name), [])
 
-    @unittest.skipUnless(IS_CHECKED, "NOT RUN: this version of torch is not checked")
     def test_renamed_attributes_get_one_warning(self):
         text_of = private_names._text_of
         with mock.patch.object(private_names, "_text_of", lambda file: re.sub(r"_enabled|found_inf", r"_new\g<0>", text_of(file))):
@@ -133,7 +130,7 @@ class Transformers(unittest.TestCase):
     def test_only_a_missing_name_is_refused(self):
         with mock.patch("transformers.__version__", "9.1"):
             self.contract.check_transformers()
-            text = r"transformers 9.1 lacks Trainer._total_loss_scalar, .* from 5\.\d+ to 5\.\d+"
+            text = r"transformers 9.1 lacks Trainer._total_loss_scalar, .* version of transformers, .*5\.\d+"
             with renamed("_total_loss_scalar"), self.assertRaisesRegex(tributary.Invalid, text):
                 tributary.hf.Trainer(job="never-joined")
 

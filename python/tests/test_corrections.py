@@ -22,7 +22,6 @@ from test_simulate import InFolder
 from test_simulated_clients import warnings as logged
 from tributary._checks.federated.watched_config import WatchedConfig
 
-HAS_HOOKS = hasattr(importlib.import_module("torch.optim.optimizer"), "register_optimizer_step_pre_hook")
 STRATEGIES = ("SCAFFOLD", "FedDyn", "FedNova")
 MOMENTUM = dict(aggregate={"hyper": {"momentum": 0.9}})
 
@@ -32,7 +31,6 @@ def simulate(strategy, make_client=clients(), rounds=4, **more):
     return tributary.simulate(make_client, strategy=strategy, federated=federated, **more)
 
 
-@unittest.skipUnless(HAS_HOOKS, "this torch has no hooks on optimizers")
 class Corrections(InFolder):
     def assert_follows_paper(self, strategy, make_client, momentum=0):
         result = simulate(strategy, make_client, **(MOMENTUM if momentum else {}))
@@ -96,7 +94,6 @@ class Corrections(InFolder):
             for strategy in "SCAFFOLD", "FedDyn":
                 self.assert_follows_paper(strategy, make_client)
 
-    @unittest.skipUnless(torch.__version__ >= "2.4", "it needs a fused optimizer and GradScaler on the CPU")
     def test_a_fused_optimizer_under_grad_scaler(self):
         def scaled(model, data, optimizer):
             scaler = torch.amp.GradScaler("cpu")
@@ -203,11 +200,6 @@ class Corrections(InFolder):
 
 
 class WithoutCorrections(InFolder):
-    @unittest.skipIf(HAS_HOOKS, "this torch has hooks on optimizers")
-    def test_an_old_torch_is_refused(self):
-        with self.assertLogs("tributary"), self.assertRaisesRegex(tributary.Invalid, "SCAFFOLD needs hooks on optimizers"):
-            simulate("SCAFFOLD")
-
     def test_fedprox_accepts_a_client_that_reads_its_coefficient(self):
         class Reading(Regression):
             def fit(self, parameters, config):

@@ -13,7 +13,7 @@ from cluster import HANG_SECONDS, Cluster
 from drifting import clients
 from sites import Regression
 from test_clients import ClusterCase, federated
-from test_corrections import HAS_HOOKS, STRATEGIES
+from test_corrections import STRATEGIES
 from tributary._federated.round_seeds import SecretSeed
 
 FORK = multiprocessing.get_context("fork")  # Sites are processes, because torch has one list of hooks for all threads.
@@ -53,7 +53,6 @@ class Sites(ClusterCase):
         with open(self.cluster.path(f"{job}-{number}"), "rb") as file:
             return pickle.load(file)
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no hooks on optimizers")
     def test_sites_end_with_the_model_of_the_simulation_although_one_is_killed(self):
         for strategy in STRATEGIES:
             name, job = strategy.lower(), dict(strategy=strategy, federated=federated(2, 4))
@@ -65,7 +64,6 @@ class Sites(ClusterCase):
             for number, site in enumerate((first, self.start(name, 1))):
                 self.assert_same(self.result(site, name, number)[0], want)
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no hooks on optimizers")
     def test_seeds_stay_secret(self):
         tributary.submit("secret", clients()(0), nats=self.cluster.nats, strategy="FedDyn", federated=federated(1, 1))
         self.assertEqual(self.result(self.start("secret", 0, reproducible=False), "secret", 0)[1], [SecretSeed])
@@ -75,9 +73,6 @@ class Sites(ClusterCase):
         tributary.submit("strict", clients()(0), nats=nats, strategy="SCAFFOLD", federated=federated(1, 1))
         with self.assertRaisesRegex(tributary.Invalid, "a Regression does not show its model"):
             tributary.run_client("strict", Regression(0), name="refused", nats=nats)
-        if not HAS_HOOKS:
-            with self.assertRaisesRegex(tributary.Invalid, "install torch 2.0"):
-                tributary.run_client("strict", clients()(0), name="refused", nats=nats)
         self.assertNotIn("refused", str(self.cluster.decisions("strict")))
 
 

@@ -50,7 +50,6 @@ class Launchers(WithCluster):
         with socket.socket() as s:
             s.bind(("127.0.0.1", 0))
             port = s.getsockname()[1]
-        # torch 1.13 cannot parse its own default of --redirects and --tee under Python 3.11.
         self.run_script(script_of("ddp.md").replace("from-ddp", job).replace("steps=100", "steps=10") + REPORT + more,
                         "-m", "torch.distributed.run", "--nproc_per_node=2", "--master_addr=127.0.0.1", f"--master_port={port}",
                         "--redirects=1", "--tee=1", f"--log_dir={self.cluster.path('logs')}", **variables)

@@ -435,7 +435,7 @@ class AfterTheJob(Case):
                 for served in (model, loaded):
                     self.assertTrue(all(pool.map(lambda k: torch.equal(served.user(IDS[k:]), want[k:]), range(20))))
             with self.refused("a trace cannot read table 'user' from the servers", tributary.TributaryError):
-                torch.jit.trace(loaded.user, IDS)
+                torch.jit._trace.trace(loaded.user, IDS)
             opt.close()
             self.assertTrue(torch.equal(model.user(IDS), want))
             with self.assertLogs("tributary"):
@@ -467,7 +467,7 @@ class AfterTheJob(Case):
         for ours, theirs in (*pairs, (tributary.Embedding(2, padding_idx=0), torch.nn.Embedding.from_pretrained(rows))):
             ours.requires_grad_(False).load_state_dict({"ids": order, "rows": rows[order]})
             for example, request in itertools.product(batches[:2], batches):
-                self.assertEqual(torch.jit.trace(ours, example)(request).tolist(), theirs(request).tolist())
+                self.assertEqual(torch.jit._trace.trace(ours, example)(request).tolist(), theirs(request).tolist())
         with self.refused("has several rows for the id 3"):
             ours.load_state_dict({"ids": torch.tensor([3, 1, 3]), "rows": rows[:3]})
 

@@ -71,6 +71,22 @@ class Output(Launch):
         self.assertLessEqual(out.count("are reset"), 1, out)
         self.assertRegex(out.splitlines()[-1], "failed in every process.*IndexError: Target 7")
 
+    def test_a_loader_process_does_not_join_the_job(self):
+        script = """
+            import torch, tributary
+            if GUARD:
+                model = torch.nn.Linear(1, 1)
+                opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=2)
+                for x in opt.loader(torch.ones(4, 1), batch_size=2, seed=0, num_workers=1):
+                    opt.zero_grad()
+                    model(x).sum().backward()
+                    opt.step()
+        """
+        self.script(script.replace("GUARD", "True"), start="")
+        out = self.run_to_end("-n", "1", "--max-restarts", "0", "fit.py", code=1)
+        self.script(script.replace("GUARD", re.search("would join the job again: .* under if (.*?):", out)[1]), start="")
+        self.assertIn("finished after 2 steps", self.run_to_end("-n", "1", "fit.py"))
+
     def frames(self, statement, **variables):
         """Returns the files in the traceback of a script that has no launcher."""
         self.script(f"import tributary\ndef call():\n    {statement}\ncall()", start="")

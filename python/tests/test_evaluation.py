@@ -226,7 +226,7 @@ class OwnLoop(SameBits, Forked):
                 with self.assertLogs("tributary") as logs:
                     self.assertEqual(opt.map(function, batches), expected)
                 self.assertIn(reason, logs.output[0])
-            self.assertEqual(opt.map(abs, [-1, -2], model=torch.jit.script(torch.nn.BatchNorm1d(2))), [1, 2])
+            self.assertEqual(opt.map(abs, [-1, -2], model=torch.jit._script.script(torch.nn.BatchNorm1d(2))), [1, 2])
             self.assertEqual(opt.map(lambda i: opt._divider._board._end() or i, range(3)), [0, 1, 2])
 
         self.fork(1, script)

@@ -213,7 +213,7 @@ class Exports(Case):
         want = renamed(ids).tolist()
         os.replace(shutil.copy(file, file + ".new"), file)
         overwritten = tributary.Embedding.load(file)
-        self.assertEqual(torch.jit.trace(overwritten, ids)(ids).tolist(), want)
+        self.assertEqual(torch.jit._trace.trace(overwritten, ids)(ids).tolist(), want)
         copied = copy.deepcopy(overwritten)
         sharing = tributary.Embedding(2)
         sharing.load_state_dict(tributary.Embedding.load(file).state_dict())

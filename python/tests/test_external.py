@@ -18,7 +18,6 @@ from tributary._base.state_marks import marks_of
 from tributary._wrap.updates import Updates
 
 STEPS = 12
-HAS_HOOKS = hasattr(optim.Optimizer, "register_step_pre_hook")
 
 
 def nothing(optimizers, step):
@@ -368,7 +367,6 @@ class External(WithFaults):
         with self.assertRaisesRegex(tributary.Invalid, "that of LARS with 1 parameter groups, and this script has GlobalScale"):
             self.run_job(lambda model: [GlobalScale(model.parameters())])
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
     def test_hooks_run_once_with_the_mean(self):
         def shorten(optimizer, *_):
             torch.nn.utils.clip_grad_norm_(optimizer.param_groups[0]["params"], 0.01)

@@ -10,7 +10,7 @@ from torch import optim
 
 import tributary
 from own_optimizers import LARS, Averaged, Layers, Lookahead, train, train_plain, weights
-from test_external import HAS_HOOKS, STEPS, WithFaults, expected, nothing
+from test_external import STEPS, WithFaults, expected, nothing
 
 
 class Halving:
@@ -137,7 +137,6 @@ class Loops(WithFaults):
         models.remove(left[0])
         assert_same(weights(models[0]), expected(lambda model: [Halving(model)], steps=6, before_step=nothing))
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
     def test_hook_that_changes_the_store(self):
         def run(change, until=None):
             state = {"count": 0, "sum": torch.zeros(())}

@@ -38,11 +38,6 @@ class Driver(unittest.TestCase):
         self.target.write_text("committed")
         self.rows = [self.row("a"), self.row("b")]
 
-    def enterContext(self, manager):  # unittest has this method only from Python 3.11 on.
-        stack = contextlib.ExitStack()
-        self.addCleanup(stack.close)
-        return stack.enter_context(manager)
-
     def row(self, name):
         (self.folder / name).write_text("true")
         measures = {"step": "ours", "ddp step": "ours, baseline"}

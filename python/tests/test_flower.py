@@ -211,7 +211,7 @@ class Parts(unittest.TestCase):
 
         check_flower()
         with mock.patch.dict(vars(flwr.server.server)), self.assertRaisesRegex(
-                tributary.Invalid, r"flwr \S+ lacks flwr.server.server.fit_clients, .* from 1.38 to 1.42"):
+                tributary.Invalid, r"flwr \S+ lacks flwr.server.server.fit_clients, .* flwr, 1.47"):
             del flwr.server.server.fit_clients
             check_flower()
 

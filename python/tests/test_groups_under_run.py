@@ -5,7 +5,6 @@ import shlex
 import sys
 import unittest
 
-import torch
 
 from cluster import long, until
 from listed import PATIENCE, Launcher, Machines
@@ -40,7 +39,6 @@ if opt.leads:
 
 
 @long
-@unittest.skipIf(torch.__version__.startswith("1."), "NOT RUN: --standalone of torch 1 has one port for all machines")
 class Recipe(Machines):
     def setUp(self):
         super().setUp()

@@ -21,6 +21,11 @@ def measured(batches):
     return batches
 
 
+def collate(examples):
+    x, numbers = torch.utils.data.default_collate(examples)
+    return x, numbers + 100 * torch.utils.data.get_worker_info().num_workers
+
+
 class Drawn:
     """A sampler whose epochs are what draw() returns."""
 
@@ -71,10 +76,6 @@ class Loaders(Jobs):
         self.assertEqual(self.seen(lambda opt: opt.loader(own), 3), [a, b, c] * 2)
 
     def test_options_and_a_sampler_that_changes_with_the_epoch(self):
-        def collate(examples):
-            x, numbers = torch.utils.data.default_collate(examples)
-            return x, numbers + 100 * torch.utils.data.get_worker_info().num_workers
-
         def batches_of(opt):
             loader = DataLoader(DATA, 2, sampler=WeightedRandomSampler(torch.ones(21), 4), collate_fn=collate, num_workers=1, persistent_workers=True)
             for epoch, batches in opt.epochs(loader, seed=0):

@@ -64,7 +64,7 @@ class UnknownValues(unittest.TestCase):
         for cls in filter(None, classes):
             optimizer = cls(network().parameters(), lr=0.1)
             for key in optimizer.defaults.keys() - set(IGNORED):
-                with self.subTest(cls=cls, key=key), self.assertRaisesRegex(Untranslatable, f"{key}='new'|of torch 1"):
+                with self.subTest(cls=cls, key=key), self.assertRaisesRegex(Untranslatable, f"{key}='new'"):
                     translate(optimizer, {**optimizer.param_groups[0], key: "new"})
 
     @unittest.skipUnless(hasattr(torch.optim, "Muon"), "NOT RUN: this torch has no Muon")

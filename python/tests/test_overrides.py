@@ -18,7 +18,7 @@ import test_wrap
 import tributary
 from cluster import SOAK, Cluster, long
 from test_differential import TOLERANCE, Run
-from test_wrap import TORCH_1, Net, groups, of_class, train, train_plain
+from test_wrap import Net, groups, of_class, train, train_plain
 from timm_optimizers import Lamb, Lion
 
 
@@ -58,7 +58,6 @@ class OneProcess(unittest.TestCase):
     def test_one_cycle_with_two_ranks(self):
         self.follows(of_class("AdamW", amsgrad=True), one_cycle, ranks=2, clip=0.5)
 
-    @unittest.skipIf(TORCH_1, "overlap needs torch 2")
     def test_overlap(self):
         self.follows(of_class("AdamW"), one_cycle, overlap=True)
 
@@ -165,8 +164,7 @@ class TwoProcesses(unittest.TestCase):
         cases = dict(idioms.OF_TIMM)
         schedules, optimizers = idioms.SCHEDULES.items(), idioms.SCHEDULED_OPTIMIZERS.items()
         for (name, idiom), (rule, line) in itertools.product(schedules, optimizers) if SOAK else zip(schedules, itertools.cycle(optimizers)):
-            if not (TORCH_1 and "cyclic" in name and "adam" in rule):  # CyclicLR of torch 1 cannot cycle betas.
-                cases[f"{name}, {rule}"] = idiom._replace(optimizer=f"{line}\n{idiom.optimizer}")
+            cases[f"{name}, {rule}"] = idiom._replace(optimizer=f"{line}\n{idiom.optimizer}")
         for seed, (name, idiom) in enumerate(cases.items()):
             with self.subTest(name):
                 self.assertEqual(self.case(seed, idiom).check(), "equal")

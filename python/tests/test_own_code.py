@@ -10,7 +10,7 @@ from torch import optim
 
 import tributary
 from own_optimizers import Layers, Lookahead, train, train_plain, weights
-from test_external import HAS_HOOKS, WithJobs, nothing
+from test_external import WithJobs, nothing
 from tributary._checks.optimizers.own_code import OwnCode
 from tributary._wrap.torch_rules import translated_class
 
@@ -66,7 +66,6 @@ class Finds(unittest.TestCase):
 
         self.assertRegex(self.found(adamw(Helped)), r"own _init_group\(\) of Helped")
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
     def test_hooks(self):
         optimizer, result = adamw(), adamw()
         own_code = OwnCode([optimizer], [translated_class(optimizer)])
@@ -94,7 +93,6 @@ class Chooses(WithJobs):
         model = Layers()
         self.assertEqual(self.wrap(model, self.replaced(model)).session.rule, "external")
 
-    @unittest.skipUnless(HAS_HOOKS, "this torch has no step hooks")
     def test_hook_on_the_result(self):
         def shrink(optimizer, *_):
             optimizer.param_groups[0]["params"][0].data.mul_(0.9)

@@ -18,7 +18,6 @@ from cluster import long
 from test_epochs import Jobs, loss_of, network, numbered, side_by_side, warnings
 from tributary._base import script_files
 
-HAS_HOOKS = hasattr(torch.optim.Optimizer, "register_step_post_hook")
 HAS_FRAMEWORKS = all(map(importlib.util.find_spec, ("accelerate", "lightning_fabric")))
 
 
@@ -148,7 +147,6 @@ class Recipe(Jobs):
                 self.assertRegex(line, pattern)
 
 
-@unittest.skipUnless(HAS_HOOKS, "torch 1 has no hooks for steps")
 class Outsiders(Jobs):
     def hears(self, job, after_step, ranks=2):
         """Trains a model with a head that the job lacks. Returns all warnings."""

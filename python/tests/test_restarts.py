@@ -304,10 +304,8 @@ class Gradients(Loops):
 
     def member(self, index, results):
         torch.distributed.init_process_group("gloo", f"file://{self.cluster.path('group')}", rank=index, world_size=2)
-        kinds = [torch.nn.parallel.DistributedDataParallel]
-        if not torch.__version__.startswith("1."):
-            from torch.distributed.fsdp import fully_shard
-            kinds.append(fully_shard)
+        from torch.distributed.fsdp import fully_shard
+        kinds = [torch.nn.parallel.DistributedDataParallel, fully_shard]
         results.put({tuple(self.hears(f"{i}{change.__name__}", change, model=kind(network())) for change in (id, normalize)) for i, kind in enumerate(kinds)})
 
     def test_averaging_in_a_group_is_no_change(self):

@@ -363,7 +363,7 @@ class Study(InFolder):
         os.mkdir("calm")
         calm = subprocess.check_output(command, cwd="calm", text=True)
         self.assertRegex(calm, r"^(\w+ +accuracy 0\.\d+ ± 0\.\d+\n){3,4}$")
-        self.assertEqual("SCAFFOLD" in calm, torch.__version__ >= "2")
+        self.assertIn("SCAFFOLD", calm)
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
                               preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as study:
             rounds = pathlib.Path("runs/study/FedAvgM-2/rounds.jsonl")

@@ -1,14 +1,11 @@
 """The package beside other threads of the script. Each test chooses the moment at which the other thread acts."""
 
-import gc
 import queue
 import sys
-import threading
 import unittest
 import warnings
 import weakref
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
 
 import torch
 
@@ -55,13 +52,6 @@ class Threads(unittest.TestCase):
             other.__exit__()
             warnings.warn("shown")
         self.assertEqual([str(w.message) for w in shown], ["shown"])
-
-    def test_python_3_11_does_not_collect_within_current_frames(self):
-        with mock.patch.object(sys, "version_info", (3, 11, 2)):
-            self.assertIs(threads.current_frames()[threading.get_ident()].f_back, sys._getframe())
-            with mock.patch.object(sys, "_current_frames", gc.isenabled):
-                self.assertIs(threads.current_frames(), False)
-        self.assertTrue(gc.isenabled())
 
     def test_closures_of_two_threads_overlap(self):
         with ThreadPoolExecutor(1) as other:

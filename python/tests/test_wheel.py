@@ -111,8 +111,8 @@ class Wheel(unittest.TestCase):
         self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")
         self.assertIn("site-packages/tributary/docs/README.md", run("tributary --help"))
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
-        extras = ('torch>=1.13; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
-                  'transformers[torch]>=5.0; extra == "hf"', 'lightning>=2.5; extra == "lightning"', 'flwr>=1.38; extra == "flower"')
+        extras = ('torch>=2.15; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
+                  'transformers[torch]>=5.27; extra == "hf"', 'lightning>=2.5; extra == "lightning"', 'flwr>=1.47; extra == "flower"')
         dev = "tributary-ps[torch,processes,hf,lightning,flower] datasets pyarrow distributed pytest>=9 flake8 mypy ruff".split()
         self.assertEqual(requires.strip(), str(["numpy", *extras, *(f'{name}; extra == "dev"' for name in dev)]))
 

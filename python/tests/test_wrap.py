@@ -5,6 +5,7 @@ import functools
 import itertools
 import json
 import os
+import types
 import unittest
 from unittest import mock
 
@@ -19,7 +20,6 @@ from tributary._wrap.external import External
 from tributary._wrap.wrapping import Wrapped
 
 torch.set_num_threads(1)
-TORCH_1 = torch.__version__.startswith("1.")
 
 
 class Net(torch.nn.Module):
@@ -145,7 +145,7 @@ class Wrap(unittest.TestCase):
         self.check(of_class("Adadelta", rho=0.8, eps=1e-2))
 
     def test_radam(self):
-        self.check(of_class("RAdam", **{} if TORCH_1 else {"decoupled_weight_decay": True}))
+        self.check(of_class("RAdam", decoupled_weight_decay=True))
 
     def test_adamax(self):
         self.check(of_class("Adamax"))
@@ -162,7 +162,6 @@ class Wrap(unittest.TestCase):
     def test_list_of_optimizers(self):
         self.check(with_adamw("SGD", momentum=0.9, nesterov=True))
 
-    @unittest.skipIf(TORCH_1, "NOT RUN: NAdam of torch 1 has a wrong factor, and is refused")
     def test_nadam(self):
         self.check(of_class("NAdam"))
 
@@ -173,7 +172,7 @@ class Wrap(unittest.TestCase):
     @unittest.skipUnless(hasattr(optim, "Muon"), "NOT RUN: this torch has no Muon")
     def test_muon(self):
         """torch orthogonalizes in bfloat16 and the servers in float32, so only torch without that rounding is within 1e-5."""
-        with mock.patch.object(torch.Tensor, "bfloat16", lambda x: x.clone()):
+        with mock.patch("torch.optim._muon.torch", types.SimpleNamespace(**{**vars(torch), "bfloat16": torch.float32})):
             self.check(with_adamw("Muon"))
             self.check(with_adamw("Muon", adjust_lr_fn="match_rms_adamw", nesterov=False))
         self.check(with_adamw("Muon"), within=1e-2)
@@ -355,7 +354,7 @@ class Wrap(unittest.TestCase):
             (optim.Adam(every, maximize=True), "maximize=True"),
             ([optim.SGD(every, lr=0.1), optim.Adam(model.head.parameters())], "head.weight is in two"),
             (optim.SGD(Net().parameters(), lr=0.1), "not the model's"),
-            (optim.NAdam(every), "NAdam of torch 1") if TORCH_1 else (optim.NAdam(every, decoupled_weight_decay=True), "decoupled_weight_decay=True"),
+            (optim.NAdam(every, decoupled_weight_decay=True), "decoupled_weight_decay=True"),
         ]
         if hasattr(optim, "Muon"):
             cases.append((optim.Muon([model.head.weight], ns_steps=3), "ns_steps=3"))

@@ -1,8 +1,8 @@
 """Turns the table [project] of pyproject.toml into the metadata files of a wheel or a source archive."""
 
-import importlib
 import pathlib
 import sys
+import tomllib
 from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parents[1]  # the folder of pyproject.toml
@@ -22,19 +22,13 @@ _OTHER_KEYS = {"dynamic", "keywords", "optional-dependencies", "readme", "script
 
 def _table() -> dict[str, Any]:
     """Reads [project]. A key that this module cannot write is an error, so that it is not dropped silently."""
-    for name in "tomllib", "tomli", "pip._vendor.tomli":  # Python has tomllib from 3.11 on.
-        try:
-            toml = importlib.import_module(name)
-        except ImportError:
-            continue
-        table = toml.loads((HERE / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-        for key in table.keys() - _HEADERS.keys() - _OTHER_KEYS:
-            sys.exit(
-                f"tributary: pyproject.toml has project.{key}, which {__file__} does not write into the package: "
-                "add it there"
-            )
-        return table
-    sys.exit("tributary: this Python cannot read pyproject.toml: run pip install tomli, or use Python 3.11 or later")
+    table = tomllib.loads((HERE / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    for key in table.keys() - _HEADERS.keys() - _OTHER_KEYS:
+        sys.exit(
+            f"tributary: pyproject.toml has project.{key}, which {__file__} does not write into the package: "
+            "add it there"
+        )
+    return table
 
 
 def core_metadata(version: str) -> str:

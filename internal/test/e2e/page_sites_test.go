@@ -54,9 +54,6 @@ func TestBrowserWaitingRound(t *testing.T) {
 	b, dir := newTab(t), filepath.Join(t.TempDir(), "study")
 	web := start(t, "web", "ps", "web", filepath.Dir(dir), "--http", "127.0.0.1:0") // This also builds the programs.
 	python := cmp.Or(os.Getenv("PYTHON"), "python3")
-	if exec.Command(python, "-c", "import numpy").Run() != nil {
-		python = "/usr/bin/python3"
-	}
 	script := exec.Command(python, "-c", waitingStudy, dir)
 	script.Env = append(environment(t), "PYTHONPATH=../../../python:../../../python/tests",
 		"TRIBUTARY_PS="+filepath.Join(binDir, "ps"), "TRIBUTARY_WORKER="+filepath.Join(binDir, "worker"))

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/exec"
@@ -86,12 +87,9 @@ func builtClone(t *testing.T) string {
 // processes of their own, so that pages may use the usual ports and leave servers running.
 // It returns their output.
 func runPage(t *testing.T, clone, script string) string {
-	path := os.Getenv("PATH")
-	if strings.Contains(script, "pip install") && exec.Command("python3", "-c", "import torch").Run() != nil {
-		if exec.Command("/usr/bin/python3", "-c", "import torch").Run() != nil {
-			t.Fatal("this page needs a python3 that has torch")
-		}
-		path = "/usr/bin:" + path
+	env := append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off")
+	if strings.Contains(script, "pip install") {
+		env = append(env, "PYTHONPATH="+folderOfTorch(t))
 	}
 	dir := filepath.Join(t.TempDir(), "tributary")
 	if out, err := exec.Command("cp", "-a", clone, dir).CombinedOutput(); err != nil {
@@ -106,13 +104,23 @@ func runPage(t *testing.T, clone, script string) string {
 	}
 	cmd := exec.CommandContext(ctx, "unshare", append(alone, file)...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "PATH="+path)
+	cmd.Env = env
 	cmd.WaitDelay = 5 * time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, last(string(out), 60))
 	}
 	return string(out)
+}
+
+// folderOfTorch returns the packages of the tests' Python. They stand for those that a reader has installed.
+func folderOfTorch(t *testing.T) string {
+	python := cmp.Or(os.Getenv("PYTHON"), "python3")
+	out, err := exec.Command(python, "-c", "import importlib.util; print(importlib.util.find_spec('torch').origin)").Output()
+	if err != nil {
+		t.Fatalf("%s has no torch; make python-current installs it: %v", python, err)
+	}
+	return filepath.Dir(filepath.Dir(strings.TrimSpace(string(out))))
 }
 
 // last are the last n lines of a text.

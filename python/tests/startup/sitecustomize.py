@@ -7,6 +7,7 @@ the collections during such imports and after the last exit handler. All others 
 import atexit
 import gc
 import os
+import sys
 from importlib.machinery import SourceFileLoader
 
 LIBRARIES = ("torch", "transformers", "accelerate", "pytorch_lightning")
@@ -29,4 +30,5 @@ def execute_without_collections(loader, module):
 
 SourceFileLoader.exec_module = execute_without_collections
 atexit.register(gc.freeze)
+sys.modules["triton"] = None  # It needs a GPU, and without the last collection it reports its objects as leaks.
 os.environ.setdefault("TRIBUTARY_STRICT_CHECKS", "1")  # An error of a check fails the test, also if that has dropped our variables.

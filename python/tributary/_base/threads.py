@@ -1,11 +1,8 @@
 """Replaces calls of the standard library that are unsafe while the script has other threads."""
 
 import contextlib
-import gc
-import operator
 import re
 import sys
-import types
 import warnings
 from typing import Any, Iterable, Iterator, TypeVar
 
@@ -40,15 +37,3 @@ def without_warnings() -> Iterator[None]:
     finally:
         with contextlib.suppress(ValueError):  # The block may have reset the filters.
             filters.remove(_IGNORE_ALL)
-
-
-def current_frames() -> dict[int, types.FrameType]:
-    """Returns the running frame of each thread, by the thread's id.
-
-    Python 3.11 can deadlock if it collects garbage within `sys._current_frames`. The three calls have no bytecode
-    between them, so no other thread finds the collector disabled.
-    """
-    if sys.version_info[:2] != (3, 11) or not gc.isenabled():
-        return sys._current_frames()
-    calls: list[Any] = [gc.disable, sys._current_frames, gc.enable]
-    return list(map(operator.methodcaller("__call__"), calls))[1]

@@ -19,7 +19,6 @@ import traceback
 from typing import Any, Optional
 
 from .launchers import in_notebook
-from .threads import current_frames
 
 SAY_EVERY = 100  # The milliseconds after which a waiting thread calls `say_waiting` again.
 
@@ -67,7 +66,7 @@ def _describe_process(thread: Optional[int], stack_signal: int) -> dict:
 def _stacks() -> str:
     """Returns the stacks of all threads as faulthandler writes them. It reads no file, since a file system may hang."""
     lines = []
-    for thread, top in current_frames().items():
+    for thread, top in sys._current_frames().items():
         lines.append(f"Thread {thread:#018x} (most recent call first):")
         for frame, number in traceback.walk_stack(top):
             lines.append(f'  File "{frame.f_code.co_filename}", line {number} in {frame.f_code.co_name}')

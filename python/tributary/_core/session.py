@@ -13,6 +13,7 @@ from .._base import launchers, rank_states, run_folder, run_seed
 from .._base.arguments import job_name, launcher_bundle, launcher_ranks, launcher_workers, plain, with_base_rates, with_clip, with_numbered_groups
 from .._base.derivatives import derive, write
 from .._base.findings import Refusals
+from .._base.reimport import refuse_reimport
 from .._base.trees import flatten, is_nested, rebuild, structure
 from .._launch import machines
 from .._launch.experiments import check_completed, check_finished, describe_script
@@ -178,6 +179,7 @@ class Session:
         if not hasattr(tensors, "items"):
             raise TypeError(f"tensors is a {type(tensors).__name__}: want arrays by name, such as {{'w': w0}}")
         arrays = [t if hasattr(t, "shape") else np.asarray(t, np.float32) for t in tensors.values()]
+        refuse_reimport()
         self._name = worker or _name()
         self._script = _open["script"] = describe_script(job, learner="diloco" in settings)
         self._worker = Worker(flags(**connection))

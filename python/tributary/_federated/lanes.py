@@ -1,6 +1,5 @@
 """Passes parameters through the lanes of a simulation or a site (cmd/internal/bridge/federation/lanes.go)."""
 
-import sys
 from typing import Any, Optional
 
 import numpy as np
@@ -84,9 +83,4 @@ def check_correctable(client: object, strategy: str) -> None:
         raise Invalid(
             f"{strategy} works on the steps of a torch optimizer, and a {type(client).__name__} does not "
             "show its model: use tributary.TorchClient(model, train) as the client"
-        )
-    if not hasattr(sys.modules["torch.optim.optimizer"], "register_optimizer_step_pre_hook"):
-        raise Invalid(
-            f"{strategy} needs hooks on optimizers, which torch {sys.modules['torch'].__version__} lacks: "
-            "install torch 2.0 or later"
         )

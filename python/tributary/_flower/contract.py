@@ -11,8 +11,8 @@ from ..errors import Invalid
 
 CONTRACT = Contract(
     "tributary flower",
-    oldest="1.38",
-    newest="1.42",
+    oldest="1.47",
+    newest="1.47",
     names={
         # These are called or written.
         "flwr.common.config": ("flatten_dict", "parse_config_args"),
@@ -30,6 +30,7 @@ CONTRACT = Contract(
             "add_metrics_distributed_fit",
         ),
         "flwr.serverapp.strategy:Strategy": ("start",),
+        "flwr.serverapp.strategy.strategy": ("send_and_receive",),
     },
 )
 
@@ -39,7 +40,7 @@ def find(label: str) -> Any:
     module, _, name = label.partition(":")
     try:
         return functools.reduce(getattr, filter(None, [name]), importlib.import_module(module))
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return types.SimpleNamespace()
 
 

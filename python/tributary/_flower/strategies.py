@@ -15,6 +15,7 @@ from typing import Any, Callable, Iterable, Optional
 
 from flwr.app import ArrayRecord, ConfigRecord, Message, MetricRecord
 from flwr.serverapp.strategy import Strategy
+from flwr.serverapp.strategy import strategy as strategy_module
 
 from .._federated import random_states
 from .convert import pack, unpack
@@ -30,7 +31,7 @@ OWN_PACKAGES = ("flwr", "numpy", "builtins", "collections", "copyreg", "dp_accou
 
 
 def follow(grid: StudyGrid, study: Study) -> None:
-    """Replaces `Strategy.start` in this process."""
+    """Replaces `Strategy.start` and the function that sends its messages in this process."""
     original = Strategy.start
     starts = 0
 
@@ -50,7 +51,7 @@ def follow(grid: StudyGrid, study: Study) -> None:
         stand_in = type(name, (_Saved if state else _Watched,), {})(strategy, grid)
         if state:
             given["initial_arrays"] = stand_in.begin(starts, state, given)
-            given["grid"] = types.SimpleNamespace(send_and_receive=stand_in.send_and_receive)
+            given["grid"] = stand_in
         given["self"] = stand_in
         given["evaluate_fn"] = given["evaluate_fn"] and functools.partial(_evaluate, grid, given["evaluate_fn"])
         grid.report.is_driven = True
@@ -63,6 +64,14 @@ def follow(grid: StudyGrid, study: Study) -> None:
         return result
 
     setattr(Strategy, "start", start)
+    setattr(strategy_module, "send_and_receive", functools.partial(_exchange, strategy_module.send_and_receive))
+
+
+def _exchange(polling: Callable, grid: Any, messages: Iterable[Message], timeout: float) -> list[Message]:
+    """Waits for the replies in one call. Flower's function polls once a second, and the journal would record that."""
+    if isinstance(grid, (StudyGrid, _Saved)):
+        return grid.send_and_receive(messages, timeout=timeout)
+    return polling(grid, messages, timeout)
 
 
 def _evaluate(grid: StudyGrid, evaluate_fn: Callable, round: int, arrays: ArrayRecord) -> Optional[MetricRecord]:
@@ -219,7 +228,7 @@ def _own_state(strategy: Any) -> Optional[bytes]:
     pickler.fast = True  # The bytes then do not depend on which equal objects are identical.
     try:
         pickler.dump(strategy)
-    except (pickle.PicklingError, TypeError, AttributeError, ValueError):
+    except pickle.PicklingError, TypeError, AttributeError, ValueError:
         return None
     return stream.getvalue()
 

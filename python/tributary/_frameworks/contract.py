@@ -28,9 +28,10 @@ class Contract(NamedTuple):
         """Raises `Invalid` if a name is missing. `owners` has the installed class or module for each label."""
         if missing := self._missing(owners):
             installed = getattr(sys.modules[package], "__version__", "of an unknown version")
+            tested = self.newest if self.oldest == self.newest else f"from {self.oldest} to {self.newest}"
             raise Invalid(
                 f"{package} {installed} lacks {', '.join(missing)}, which {self.adapter} needs: "
-                f"install a tested version of {package}, from {self.oldest} to {self.newest}"
+                f"install a tested version of {package}, {tested}"
             )
 
     def warn(self, package: str, owners: Mapping[str, object]) -> None:

@@ -82,5 +82,5 @@ def _intercept() -> None:
         if (watcher := _watchers.get(id(p))) is not None:
             watcher.note(p, None)
 
-    uncompiled = getattr(getattr(torch, "compiler", None), "disable", lambda function: function)
+    uncompiled = torch.compiler.disable
     setattr(torch.nn.Parameter, "data", property(uncompiled(read), uncompiled(assign)))

@@ -58,10 +58,7 @@ def words_of_caller() -> set[str]:
 
 
 def code_reached(*roots: Any) -> list[types.CodeType]:
-    """Returns the user's code that the frames on the stack, or some objects, can reach.
-
-    It reads no local variable, because that would keep the values alive before Python 3.13.
-    """
+    """Returns the user's code that the frames on the stack, or some objects, can reach. It reads no local variable."""
     reach = Reach()
     codes = []
     found = list(roots)

@@ -12,21 +12,20 @@ from typing import Optional
 
 import torch
 
-from .._base.threads import current_frames
 
 HARMLESS_METHODS = ("item", "detach")
 # A loop that names these errors may catch one in the middle of a backward pass, and compute the gradient again.
 RETRIES = {"RuntimeError", "OutOfMemoryError", "MemoryError", "Exception", "BaseException"}
-PADDING = ("NOP", "PUSH_NULL", "PRECALL", "EXTENDED_ARG")
+PADDING = ("NOP", "PUSH_NULL", "EXTENDED_ARG")
 VARIABLES = ("LOAD_FAST", "LOAD_FAST_CHECK", "LOAD_FAST_BORROW", "LOAD_NAME", "LOAD_GLOBAL", "LOAD_DEREF")
-ATTRIBUTES = ("LOAD_ATTR", "LOAD_METHOD")
-CALLS = ("CALL", "CALL_KW", "CALL_METHOD", "CALL_FUNCTION", "CALL_FUNCTION_KW")
+ATTRIBUTES = ("LOAD_ATTR",)
+CALLS = ("CALL", "CALL_KW")
 
 
 def step_follows(optimizer: torch.optim.Optimizer, thread: int) -> bool:
     """Reports whether the statement after the thread's running backward() is `step()` or `step(loss=…)`."""
     frame: Optional[types.FrameType] = (
-        sys._getframe() if threading.get_ident() == thread else current_frames().get(thread)
+        sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
     )
     while frame is not None and frame.f_code is not getattr(torch.Tensor.backward, "__code__", None):
         frame = frame.f_back
@@ -55,8 +54,8 @@ def _stepped_next(code: types.CodeType, offset: int) -> tuple[str, ...]:
     keywords = ()
     previous = rest[end - 1]
     for n, i in enumerate(rest[end:], end):
-        if i.opname == "KW_NAMES" or (i.opname == "LOAD_CONST" and isinstance(i.argval, tuple)):
-            keywords = code.co_consts[i.arg or 0]
+        if i.opname == "LOAD_CONST" and isinstance(i.argval, tuple):
+            keywords = i.argval
         elif i.opname in CALLS and not (previous.opname in ATTRIBUTES and previous.argval in HARMLESS_METHODS):
             plain = i.arg == 0 or (i.arg == 1 and keywords == ("loss",))
             return tuple(path) if plain and method == "step" and rest[n + 1].opname == "POP_TOP" else ()

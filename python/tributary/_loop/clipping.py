@@ -158,10 +158,7 @@ def _clip_norm(own: Callable, parameters: Any, max_norm: Any, norm_type: Any = 2
     if not _is_deferred(given, NORM, float(max_norm), float(norm_type)):
         return own(given, max_norm, norm_type, *args, **options)
     gradients = [p.grad.detach() for p in given if p.grad is not None]
-    if hasattr(torch.nn.utils, "get_total_norm"):
-        return torch.nn.utils.get_total_norm(gradients, float(norm_type), *args, **options)
-    norms = [torch.norm(grad, float(norm_type)).to(gradients[0].device) for grad in gradients]
-    return torch.norm(torch.stack(norms), float(norm_type))
+    return torch.nn.utils.get_total_norm(gradients, float(norm_type), *args, **options)
 
 
 def _clip_value(own: Callable, parameters: Any, clip_value: Any, *args: Any, **options: Any) -> None:

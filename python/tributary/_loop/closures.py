@@ -81,10 +81,8 @@ class _KeepGraph(torch.overrides.TorchFunctionMode):
 
 def _differentiable_attention() -> ContextManager:
     """Returns a context in which attention uses the kernel that has a second derivative."""
-    try:
-        from torch.nn import attention
-    except ImportError:  # torch before 2.3
-        return contextlib.nullcontext()
+    from torch.nn import attention
+
     return attention.sdpa_kernel(attention.SDPBackend.MATH)
 
 

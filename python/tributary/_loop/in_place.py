@@ -12,11 +12,11 @@ from typing import Iterable, Iterator, NamedTuple
 
 import torch
 
-_READS = ("LOAD_ATTR", "LOAD_METHOD")
+_CONSTANTS = ("LOAD_CONST", "LOAD_COMMON_CONSTANT")
 _WEIGHTS = {"data", "weight", "bias"}
 _BOUNDS = {"clamp_", "clamp_min_", "clamp_max_", "clip_", "renorm_"}
 _KEEP_VALUES = {"requires_grad_", "detach_", "share_memory_"}
-_SCALING = {"*=", "/=", "-=", "INPLACE_MULTIPLY", "INPLACE_TRUE_DIVIDE", "INPLACE_SUBTRACT"}
+_SCALING = {"*=", "/=", "-="}
 _NOT_IN_LOOP = re.compile(r"forward|reset_parameters|.*(?<![a-z])init(?![a-z]).*|.*initialize.*")
 
 
@@ -53,17 +53,18 @@ def _lines(code: types.CodeType) -> Iterator[list[dis.Instruction]]:
 
 def _target(line: list[dis.Instruction], code: types.CodeType) -> str:
     """Returns the field of `InPlace` that a line may change, or ""."""
-    read = {x.argval for x in line if x.opname in _READS}
+    read = {x.argval for x in line if x.opname == "LOAD_ATTR"}
     assigned = {x.argval for x in line if x.opname == "STORE_ATTR"}
     methods = {name for name in read - _KEEP_VALUES if re.fullmatch(r"[a-z]\w*_", name) and hasattr(torch.Tensor, name)}
     sets_items = any(x.opname in ("STORE_SUBSCR", "STORE_SLICE") for x in line)
     if "grad" in read | assigned:
-        replaces = assigned & {"grad", "data"} and not any(x.opname == "LOAD_CONST" and x.argval is None for x in line)
+        clears = any(x.opname in _CONSTANTS and x.argval is None for x in line)
+        replaces = assigned & {"grad", "data"} and not clears
         return "gradients" if methods - {"zero_"} or replaces or sets_items else ""
-    scales = any(x.opname in _SCALING or x.opname == "BINARY_OP" and x.argrepr in _SCALING for x in line)
+    scales = any(x.opname == "BINARY_OP" and x.argrepr in _SCALING for x in line)
     has_parameters = not {"parameters", "named_parameters"}.isdisjoint(code.co_names) and "no_grad" in code.co_names
     # Such a name must be what the line changes, as in `p.data.mul_(…)` or `layer.weight[mask] = 0`.
     after = [b for a, b in zip(line, line[1:]) if a.opname == "LOAD_ATTR" and a.argval in _WEIGHTS]
-    is_named = any(x.argval in methods if x.opname in _READS else sets_items for x in after)
+    is_named = any(x.argval in methods if x.opname == "LOAD_ATTR" else sets_items for x in after)
     is_named = is_named or "data" in assigned or scales and bool(assigned & _WEIGHTS)
     return "weights" if is_named or methods & _BOUNDS or has_parameters and (methods or scales) else ""

@@ -9,9 +9,8 @@ from typing import Any, Callable, Optional, Protocol
 import numpy as np
 import torch
 
-from .._base.frames import locals_of, set_local
+from .._base.frames import locals_of
 from .._base.syntax import UNKNOWN
-from .._base.threads import current_frames
 
 
 class Place(Protocol):
@@ -45,7 +44,9 @@ class Frames:
 
     def of(self, code: types.CodeType) -> Optional[types.FrameType]:
         """Returns the innermost frame of a function, if it is running."""
-        frame: Any = sys._getframe(1) if threading.get_ident() == self._thread else current_frames().get(self._thread)
+        frame: Any = (
+            sys._getframe(1) if threading.get_ident() == self._thread else sys._current_frames().get(self._thread)
+        )
         while frame is not None and frame.f_code is not code:
             frame = frame.f_back
         return frame
@@ -79,7 +80,7 @@ class Local:
 
     def write(self, value: Any) -> None:
         if (frame := self._frames.of(self._code)) is not None:
-            set_local(frame, self._name, value)
+            frame.f_locals[self._name] = value
 
 
 class Entry:

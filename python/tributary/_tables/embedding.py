@@ -128,12 +128,7 @@ class Table(torch.nn.Module):
         return rows if padding is None else F.pad(rows, (0, 0, 1, 0)), index.to(rows.device), padding
 
     def _uncompiled_lookup(self) -> Callable:
-        compiler = getattr(torch, "compiler", None)
-        return (
-            compiler.disable(self._lookup)
-            if compiler and hasattr(compiler, "is_compiling") and compiler.is_compiling()
-            else self._lookup
-        )
+        return torch.compiler.disable(self._lookup) if torch.compiler.is_compiling() else self._lookup
 
     @_class_or_instance_method
     def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:

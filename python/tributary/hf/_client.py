@@ -26,8 +26,6 @@ from ._contract import check_transformers
 
 # These results of `evaluate` describe the process, and not the model.
 NOT_METRICS = ("runtime", "_per_second", "model_preparation_time", "jit_compilation_time", "num_tokens")
-# The Trainer computes these as if it had taken all steps of the study.
-SPEEDS = ("train_samples_per_second", "train_steps_per_second")
 # Accelerate leaves these attributes on a model that it has prepared.
 PREPARED = ("forward", "_original_forward", "_is_accelerate_prepared")
 _ABSENT = object()
@@ -109,15 +107,14 @@ class _Client(TrainerClient):
                 _replaced(trainer.args, **settings),
                 _replaced(trainer.callback_handler, callbacks=[*trainer.callback_handler.callbacks, callback]),
                 _replaced(trainer, get_train_dataloader=lambda: loader, _load_from_checkpoint=lambda *_: None),
-                _replaced(trainer, log=_log_of_round(trainer, start), floating_point_ops=_operations(trainer)),
+                _replaced(trainer, floating_point_ops=_operations(trainer)),
             ):
                 _write_state(trainer, start, checkpoint)
                 output = trainer.train(resume_from_checkpoint=checkpoint)
             self._store_optimizers([trainer.optimizer])
             if self._keeps_optimizer and trainer.accelerator.scaler:
                 client_state()["scaler"] = trainer.accelerator.scaler.state_dict()
-        loss = _loss_of_round(output.training_loss, start, output.global_step)
-        return {"examples": len(trainer.train_dataset), "loss": loss}
+        return {"examples": len(trainer.train_dataset), "loss": output.training_loss}
 
     def _begin(self, start: int) -> None:
         """Brings the new optimizer and scheduler to the round's first step."""
@@ -176,26 +173,6 @@ class _Round(transformers.TrainerCallback):
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         if state.global_step >= self._end:
             control.should_training_stop = True
-
-
-def _loss_of_round(loss: float, start: int, end: int) -> float:
-    """Corrects the Trainer's mean, which divides the round's losses by all steps of the study so far."""
-    return loss * end / max(end - start, 1)
-
-
-def _log_of_round(trainer: Any, start: int) -> Callable[..., None]:
-    """Returns a `log` for the trainer, whose summary of a training describes the round's steps."""
-    own_log = trainer.log
-
-    def log(logs: dict[str, Any], *args: Any, **options: Any) -> None:
-        if "train_runtime" in logs and "train_loss" in logs:
-            end = trainer.state.global_step
-            logs["train_loss"] = _loss_of_round(logs["train_loss"], start, end)
-            for name in logs.keys() & SPEEDS:
-                logs[name] = round(logs[name] * (end - start) / trainer.state.max_steps, 3)
-        own_log(logs, *args, **options)
-
-    return log
 
 
 def _operations(trainer: Any) -> Callable[[Any], float]:

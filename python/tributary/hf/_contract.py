@@ -6,8 +6,8 @@ from .._frameworks.contract import Contract
 
 CONTRACT = Contract(
     "tributary.hf",
-    oldest="5.0",
-    newest="5.17",
+    oldest="5.27",
+    newest="5.27",
     names={
         "Trainer": (
             # The adapter replaces these methods.
@@ -24,6 +24,8 @@ CONTRACT = Contract(
             "_globalstep_last_logged",
             "_total_loss_scalar",
             "current_gradient_accumulation_steps",
+            # With this attribute, the summary of a resumed training covers only its own steps, as a round's must.
+            "_initial_global_step",
             # It reads or calls these, or looks for them in subclasses.
             "_evaluate",
             "_finish_current_push",
@@ -43,7 +45,7 @@ CONTRACT = Contract(
 )
 COUNTING_TOKENS = Contract(
     "include_num_input_tokens_seen",
-    oldest="5.3",
+    oldest=CONTRACT.oldest,
     newest=CONTRACT.newest,
     names={"Trainer": ("_initial_num_input_tokens_seen", "_track_num_input_tokens")},
 )

@@ -2,6 +2,8 @@
 
 import itertools
 import pickle
+import re
+import sys
 from typing import Callable, Iterable, Iterator, NamedTuple, Optional
 
 import torch
@@ -86,8 +88,8 @@ class Stream:
             try:
                 yield from self._rows_of_loader()
             except Exception as e:  # If the data set itself has failed, it raises its error again below.
-                last_line = str(e).strip().rpartition("\n")[2]
-                self._stop_reading_ahead(f"its loader process has failed ({last_line})")
+                causes = re.findall(r"^[\w.]+: .*", str(e), re.MULTILINE)  # in the loader's traceback, before any notes
+                self._stop_reading_ahead(f"its loader process has failed ({causes[-1] if causes else e})")
         if not self._workers:
             yield from self._reader.open(self._place)
 
@@ -97,6 +99,8 @@ class Stream:
             batch_size=None,
             collate_fn=pickle.dumps,  # The loader's queue would hang on an example that it cannot pickle.
             num_workers=1,
+            # Only a fork has the script's lambdas, and the present values of their variables.
+            multiprocessing_context="fork" if sys.platform == "linux" else None,
             prefetch_factor=self._prefetch * self._workers,
             generator=torch.Generator(),  # Otherwise the loader would draw one of the collator's random numbers.
         )

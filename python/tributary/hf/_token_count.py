@@ -43,7 +43,7 @@ def _is_compiled(model: torch.nn.Module) -> bool:
 
 def _eager() -> ContextManager:
     """Runs a compiled model without its compiled code, which would be compiled again for a stand-in."""
-    return getattr(torch.compiler, "set_stance", lambda _: contextlib.nullcontext())("force_eager")
+    return torch.compiler.set_stance("force_eager")
 
 
 # The probe of each trainer's first evaluated batch. As an attribute, it would count as a side effect of the evaluation.

@@ -2,7 +2,6 @@
 
 import contextlib
 import dataclasses
-import functools
 import numbers
 import sys
 import weakref
@@ -94,7 +93,7 @@ class OptimizerWatch:
             if id(optimizer) in uses:  # Another thread may have begun its step before the block.
                 uses[id(optimizer)].depth -= 1
 
-        with around_steps(torch, before, after):
+        with around_steps(before, after):
             yield uses
 
     def _inherits(self, optimizer: Any, node: int) -> bool:
@@ -132,43 +131,11 @@ def _state_tensors(optimizer: Any) -> list[Any]:
 
 
 @contextlib.contextmanager
-def around_steps(torch: Any, before: Hook, after: Hook) -> Iterator[None]:
+def around_steps(before: Hook, after: Hook) -> Iterator[None]:
     """Calls the two functions with each optimizer that takes a step within the block."""
     module = sys.modules["torch.optim.optimizer"]
-    with contextlib.ExitStack() as stack:
-        if hasattr(module, "register_optimizer_step_pre_hook"):
-            stack.enter_context(module.register_optimizer_step_pre_hook(lambda optimizer, *_: before(optimizer)))
-            stack.enter_context(module.register_optimizer_step_post_hook(lambda optimizer, *_: after(optimizer)))
-        else:  # torch 1 has no hooks.
-            for cls in set(_subclasses(torch.optim.Optimizer)):
-                if "step" in vars(cls):
-                    stack.enter_context(_wrapped_step(cls, before, after))
+    with (
+        module.register_optimizer_step_pre_hook(lambda optimizer, *_: before(optimizer)),
+        module.register_optimizer_step_post_hook(lambda optimizer, *_: after(optimizer)),
+    ):
         yield
-
-
-def _subclasses(cls: type) -> Iterator[type]:
-    for subclass in cls.__subclasses__():
-        yield subclass
-        yield from _subclasses(subclass)
-
-
-@contextlib.contextmanager
-def _wrapped_step(cls: Any, before: Hook, after: Hook) -> Iterator[None]:
-    original = cls.step
-    active = True  # A scheduler that is made within the block keeps the wrapper.
-
-    @functools.wraps(original)
-    def step(self: Any, *args: Any, **kwargs: Any) -> Any:
-        if not active:
-            return original(self, *args, **kwargs)
-        before(self)
-        result = original(self, *args, **kwargs)
-        after(self)
-        return result
-
-    cls.step = step
-    try:
-        yield
-    finally:
-        active = False
-        cls.step = original

@@ -4,7 +4,6 @@ The Go worker remembers the first such round, because a simulation's calls may g
 """
 
 import contextlib
-import sys
 from typing import Any, Iterator, Sequence
 
 import numpy as np
@@ -34,7 +33,7 @@ class Steps:
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
         """Surrounds the call."""
-        with around_steps(sys.modules["torch"], lambda _: None, self._note):
+        with around_steps(lambda _: None, self._note):
             yield
 
     def _note(self, optimizer: Any) -> None:

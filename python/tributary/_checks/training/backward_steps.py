@@ -15,8 +15,8 @@ WAY = "remove the hooks that step, and call opt.step() once after backward()"
 
 
 def _runs_backward() -> bool:
-    """Reports whether the caller is a hook of a backward pass. Torch 1 cannot tell."""
-    return getattr(torch._C, "_current_graph_task_id", lambda: -1)() != -1
+    """Reports whether the caller is a hook of a backward pass."""
+    return torch._C._current_graph_task_id() != -1
 
 
 class BackwardSteps(Check):

@@ -7,7 +7,6 @@ import traceback
 import weakref
 
 from ..._base.guard import guarded
-from ..._base.threads import current_frames
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
 from .check import Check, Push
@@ -101,7 +100,7 @@ class EvaluationWaits(Check):
 
     def _runs_model(self) -> bool:
         forward = getattr(self._tensors.model.forward, "__code__", None)
-        frames = traceback.walk_stack(current_frames().get(self._trainer) or sys._getframe())
+        frames = traceback.walk_stack(sys._current_frames().get(self._trainer) or sys._getframe())
         return any(frame.f_code is forward for frame, _ in frames)
 
 

@@ -100,12 +100,9 @@ def _install_hook() -> None:
         register(_after_step)
 
 
-# A compiled step() has to stay one graph.
-_is_compiling = getattr(getattr(torch, "compiler", None), "is_compiling", bool)
-
-
 def _after_step(optimizer: torch.optim.Optimizer, *_: Any) -> None:
-    if _is_compiling() or type(optimizer).__module__.startswith("tributary."):
+    # A compiled step() has to stay one graph.
+    if torch.compiler.is_compiling() or type(optimizer).__module__.startswith("tributary."):
         return
     _note_step(optimizer)
 

@@ -18,8 +18,6 @@ from ..checksums import checksum_of_values
 BATCHES = 8  # Fewer could be equal by chance in a small data set.
 STEPS = 64  # after which the check gives up
 
-_is_compiling = getattr(getattr(torch, "compiler", None), "is_compiling", lambda: False)
-
 
 class OwnBatches:
     """Takes the first inputs of the first module that the loop calls for its batches.
@@ -37,7 +35,7 @@ class OwnBatches:
         see = weakref.WeakMethod(self._see)
 
         def hook(module: torch.nn.Module, inputs: tuple) -> None:
-            if not _is_compiling() and (method := see()):
+            if not torch.compiler.is_compiling() and (method := see()):
                 guarded(method)(module, inputs)
 
         self.close = weakref.finalize(self, register_module_forward_pre_hook(hook).remove)

@@ -108,5 +108,4 @@ def _storage_as(storage: Any, dtype: Any) -> Any:
 
     if dtype is None:
         return storage
-    quiet = {"_internal": True} if hasattr(torch.Tensor, "untyped_storage") else {}  # torch 2 deprecates the class.
-    return torch.storage.TypedStorage(wrap_storage=storage, dtype=dtype, **quiet)
+    return torch.storage.TypedStorage(wrap_storage=storage, dtype=dtype, _internal=True)  # Otherwise torch warns.

@@ -54,8 +54,7 @@ class Settings:
         if not (torch := sys.modules.get("torch")):
             return cls(np.geterr())
         values = {path: value for path in (*FUNCTIONS, *ATTRIBUTES) if (value := _read(path)) is not None}
-        device = torch.get_default_device().type if hasattr(torch, "get_default_device") else "cpu"
-        return cls(np.geterr(), values, device, torch.cuda.is_initialized())
+        return cls(np.geterr(), values, torch.get_default_device().type, torch.cuda.is_initialized())
 
     def apply(self) -> None:
         """Gives this process the settings."""
