@@ -67,7 +67,20 @@ class UnknownValues(unittest.TestCase):
                 with self.subTest(cls=cls, key=key), self.assertRaisesRegex(Untranslatable, f"{key}='new'"):
                     translate(optimizer, {**optimizer.param_groups[0], key: "new"})
 
-    @unittest.skipUnless(hasattr(torch.optim, "Muon"), "NOT RUN: this torch has no Muon")
+    def test_annotations_are_not_evaluated(self):
+        class Annotated(torch.optim.SGD):
+            def step(self, closure: OnlyForTypeCheckers = None):  # noqa: F821
+                super().step(closure)
+
+        class Halving(torch.optim.lr_scheduler.StepLR):
+            def step(self, epoch: OnlyForTypeCheckers = None):  # noqa: F821
+                super().step()
+
+        model, twin = network(), network()
+        Halving(optimizer := Annotated(model.parameters(), lr=0.1), 100)
+        with wrap(model, optimizer) as opt:
+            self.assertTrue(torch.equal(train(model, opt), train(twin, Annotated(twin.parameters(), lr=0.1))))
+
     def test_muon_with_another_scaling_makes_the_step_of_torch(self):
         def muon(model, scaling):
             return torch.optim.Muon([{"params": model.parameters(), "adjust_lr_fn": scaling}], lr=0.02)

@@ -1,9 +1,11 @@
 """Looks into objects and code without running or importing anything."""
 
+import annotationlib
 import dis
 import functools
+import inspect
 import types
-from typing import Any
+from typing import Any, Callable
 
 
 def words_in(code: types.CodeType) -> set[str]:
@@ -17,6 +19,11 @@ def operands_in(code: types.CodeType, operation: str) -> frozenset[str]:
     """Returns the names on which code performs an operation, such as LOAD_GLOBAL."""
     names = frozenset(x.argval for x in dis.get_instructions(code) if x.opname == operation)
     return names.union(*(operands_in(x, operation) for x in code.co_consts if isinstance(x, types.CodeType)))
+
+
+def signature_of(function: Callable) -> inspect.Signature:
+    """Returns a function's signature, even if its annotations have names that only a type checker imports."""
+    return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
 
 
 def attributes_of(x: Any) -> dict:

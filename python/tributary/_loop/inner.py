@@ -1,10 +1,11 @@
 """The inner optimizers of DiLoCo, and the hook that counts their steps."""
 
-import inspect
 import types
-from typing import Any, Callable, Iterable, Optional
+from typing import Any, Callable, Iterable
 
 import torch
+
+from .._base.inspection import signature_of
 
 # Keys of a parameter group that torch's optimizers and schedulers set. An optimizer may keep state under other keys.
 HYPER_PARAMETERS = {
@@ -149,12 +150,12 @@ def load_state(optimizer: torch.optim.Optimizer, state: dict) -> None:
                 moments.setdefault("max_exp_avg_sq", moments["exp_avg_sq"].clone())
 
 
-def _constructor_arguments(optimizer: Optional[Any]) -> set[str]:
+def _constructor_arguments(optimizer: Any | None) -> set[str]:
     if optimizer is None:
         return set()
     own = {
         name
         for cls in type(optimizer).__mro__[:-1]
-        for name in inspect.signature(vars(cls).get("__init__", lambda: None)).parameters
+        for name in signature_of(vars(cls).get("__init__", lambda: None)).parameters
     }
     return own | _constructor_arguments(getattr(optimizer, "optimizer", None))

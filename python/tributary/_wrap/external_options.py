@@ -1,11 +1,11 @@
 """Decides what a job with the rule `external` gets of the arguments of `wrap`, and what its workers do themselves."""
 
-import inspect
-from typing import Any, NamedTuple, Optional, Sequence
+from typing import Any, NamedTuple, Sequence
 
 import torch
 
 from .._base.arguments import clip_section, plain
+from .._base.inspection import signature_of
 from .._tables.tables import job_modules
 from ..errors import Invalid
 from .._core.model import is_sharded
@@ -63,7 +63,7 @@ def _clip(of_settings: dict, given: Any) -> dict:
     return {key: clip_section(plain(bound))["norm"] for key, bound in clip.items()}
 
 
-def refuse_unfit(model: torch.nn.Module, optimizers: Sequence[Any], refusal: Optional[Untranslatable]) -> None:
+def refuse_unfit(model: torch.nn.Module, optimizers: Sequence[Any], refusal: Untranslatable | None) -> None:
     """Raises an error for a model or an optimizer that cannot work with the rule."""
     why = "an" if refusal is None else f"{refusal.reason}, and an"
     instead = refusal.advice if refusal else "leave out rule="
@@ -76,7 +76,7 @@ def refuse_unfit(model: torch.nn.Module, optimizers: Sequence[Any], refusal: Opt
             raise Invalid(
                 "the optimizer has a result of wrap() in it: build it from torch optimizers, and wrap it once"
             )
-        for argument in inspect.signature(optimizer.step, follow_wrapped=True).parameters.values():
+        for argument in signature_of(optimizer.step).parameters.values():
             if argument.default is argument.empty and argument.kind is argument.POSITIONAL_OR_KEYWORD:
                 if argument.name != "self":
                     raise needs_closure(optimizer, f"the argument {argument.name}")

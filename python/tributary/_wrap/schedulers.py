@@ -7,15 +7,15 @@ repeats its first iteration if the job does not know yet whether a scheduler ste
 import contextlib
 import copy
 import gc
-import inspect
 import itertools
 import math
-from typing import Any, Callable, Iterator, NamedTuple, Optional, Sequence
+from typing import Any, Callable, Iterator, NamedTuple, Sequence
 
 from torch.optim import lr_scheduler
 
 from .._base.arguments import plain
 from .._base.heap import instances_of
+from .._base.inspection import signature_of
 from .._base.threads import without_warnings
 from .._loop.rates import EpochClock
 from .overrides import momentum_key, read, write
@@ -60,7 +60,7 @@ def _groups_of(scheduler: Any) -> Sequence[dict]:
 
 def needs_metric(scheduler: Any) -> bool:
     """Whether a scheduler follows a metric, as ReduceLROnPlateau does, and not the step."""
-    return "metrics" in inspect.signature(scheduler.step).parameters
+    return "metrics" in signature_of(scheduler.step).parameters
 
 
 def _parts(scheduler: Any) -> list[Any]:
@@ -173,10 +173,10 @@ class Schedulers(SchedulerReplay):
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
         super().__init__(schedulers, lambda: groups, step)
-        self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
+        self._expected: list | None = None  # the counts after the loop's next scheduler.step()
         self._calls = 0
-        self._previous: Optional[_Saved] = None  # the state of the step before that of `_recent`
-        self._back: Optional[list] = None  # the counts after `step_back`, until `step_forward`
+        self._previous: _Saved | None = None  # the state of the step before that of `_recent`
+        self._back: list | None = None  # the counts after `step_back`, until `step_forward`
 
     def describe(self) -> dict:
         """Returns the schedulers' counts and the rates, in a form that can travel in the notes."""
@@ -282,7 +282,7 @@ def _class_name(scheduler: object) -> str:
 
 def _counters(scheduler: object) -> dict[str, int]:
     """Returns the whole numbers in a scheduler that are not its settings."""
-    settings = set(inspect.signature(type(scheduler)).parameters) - {"last_epoch"}
+    settings = set(signature_of(type(scheduler)).parameters) - {"last_epoch"}
     return {name: x for name, x in vars(scheduler).items() if type(x) is int and name not in settings}
 
 
@@ -303,7 +303,7 @@ class EpochSchedulers(Schedulers):
         groups: Sequence[dict],
         step: int,
         epochs: EpochClock,
-        per_epoch: Optional[dict],
+        per_epoch: dict | None,
     ) -> None:
         super().__init__(schedulers, groups, step)
         self._epochs = epochs
@@ -314,7 +314,7 @@ class EpochSchedulers(Schedulers):
         )
 
     @property
-    def per_epoch(self) -> Optional[dict]:
+    def per_epoch(self) -> dict | None:
         """Whether each class of scheduler is stepped per epoch; None if that is unknown or differs within a class."""
         pairs = sorted(set(zip(self._names, self._kinds or ())))
         return dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else None
@@ -347,7 +347,7 @@ class EpochSchedulers(Schedulers):
         self._expected = self._counts()
         return True
 
-    def drop_stalled(self) -> Optional[int]:
+    def drop_stalled(self) -> int | None:
         """Lets go of the schedulers that the loop has stepped after each step, and has not since an epoch began.
 
         Returns the first step of that epoch, or None if there are no such schedulers.
@@ -418,7 +418,7 @@ class Plateaus:
         ]
         return {"fields": fields, "rates": [float(g["lr"]) for g in self._groups]}
 
-    def catch_up(self, saved: Optional[dict], always: bool = False) -> None:
+    def catch_up(self, saved: dict | None, always: bool = False) -> None:
         """Continues from what `save` returned in another process, if that had seen more metrics or `always`."""
         if saved is None:
             return

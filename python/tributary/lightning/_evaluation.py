@@ -2,12 +2,12 @@
 
 import functools
 import importlib
-import inspect
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 
 from .._base.attributes import replacing
+from .._base.inspection import signature_of
 from .._evaluation.divider import Divider
 from .._evaluation.reader import StandIn, as_loader
 from .._evaluation.undivided import Undivided
@@ -57,7 +57,7 @@ class DividedLoop:
     def _check(self, loaders: list) -> None:
         trainer = self._trainer
         step = getattr(trainer.lightning_module, f"{self._stage}_step")
-        if not self._loop._is_sequential or "dataloader_iter" in inspect.signature(step).parameters:
+        if not self._loop._is_sequential or "dataloader_iter" in signature_of(step).parameters:
             raise Undivided("its step takes more than one batch: let it take batch and batch_idx")
         for loader in loaders:
             as_loader(loader)
@@ -70,7 +70,7 @@ class DividedLoop:
     def _batches(self, index: int, loader: Any) -> Iterator:
         module = self._trainer.lightning_module
         self._metrics = Metrics(module)
-        self._logged: Optional[LoggedValues] = None
+        self._logged: LoggedValues | None = None
         evaluation = Evaluation(
             functools.partial(self._record, index),
             loader,
@@ -107,7 +107,7 @@ class DividedLoop:
             getattr(trainer.strategy, hook)(*loop._build_step_args_from_hook_kwargs(named, hook))
         return events
 
-    def _size_of(self, batch: Any) -> Optional[int]:
+    def _size_of(self, batch: Any) -> int | None:
         """Returns the weight that Lightning would give to a batch in a mean."""
         utilities = importlib.import_module(f"{package_of(self._trainer)}.utilities.data")
         try:
