@@ -184,7 +184,7 @@ def own_loop(grid, config, name):
         grid.push_messages(to_all(grid, "train", **{"server-round": round, "note": os.environ.get("NOTE", "")}))
         ids = grid.push_messages(to_all(grid, "query", factor=float(os.environ.get("FACTOR", 1))))
         for id in reversed(list(ids)):
-            while not (replies := grid.pull_messages([id])):
+            while not (replies := grid.pull_messages(reply_to_message_ids=[id])):
                 time.sleep(0.01)
             seen += describe_replies(replies)
         pass_by(f"{name} {round}")

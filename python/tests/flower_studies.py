@@ -105,5 +105,5 @@ class PlainGrid:
         self.replies.update(zip(ids, self.send_and_receive(messages)))
         return ids
 
-    def pull_messages(self, ids):
-        return [self.replies[id] for id in ids]
+    def pull_messages(self, reply_to_message_ids):
+        return [self.replies[id] for id in reply_to_message_ids]

@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 import types
-from typing import Any, Iterable, Optional
+from typing import Any, Iterable
 
 from flwr.app import Message, RecordDict
 from flwr.serverapp import Grid
@@ -55,7 +55,7 @@ class StudyGrid(Grid):
         return contract.find("flwr.supercore.run:Run").create_empty(RUN_ID)
 
     def create_message(
-        self, content: RecordDict, message_type: str, dst_node_id: int, group_id: str, ttl: Optional[float] = None
+        self, content: RecordDict, message_type: str, dst_node_id: int, group_id: str, ttl: float | None = None
     ) -> Message:
         return Message(content, dst_node_id, message_type, ttl=ttl, group_id=group_id)
 
@@ -67,19 +67,22 @@ class StudyGrid(Grid):
     def push_messages(self, messages: Iterable[Message]) -> list[str]:
         return [str(number) for number in self._push(messages)]
 
-    def pull_messages(self, message_ids: Iterable[str]) -> list[Message]:
+    def pull_messages(
+        self, reply_to_message_ids: Iterable[str] | None = None, *, message_ids: Iterable[str] | None = None
+    ) -> list[Message]:
         self._check_thread()
-        wanted = {int(id) for id in message_ids if id.isdecimal()}
+        ids = message_ids if reply_to_message_ids is None else reply_to_message_ids
+        wanted = {*self._open, *self._held} if ids is None else {int(id) for id in ids if id.isdecimal()}
         if self._open and self.nodes.are_timed:
             self._poll(sys._getframe(1))
         elif self._open:
             self._await(set(self._open), None, records=True)
         return self._hand_out(wanted)
 
-    def send_and_receive(self, messages: Iterable[Message], *, timeout: Optional[float] = None) -> list[Message]:
+    def send_and_receive(self, messages: Iterable[Message], *, timeout: float | None = None) -> list[Message]:
         return self.exchange(messages, timeout, records=True)
 
-    def exchange(self, messages: Iterable[Message], timeout: Optional[float], records: bool) -> list[Message]:
+    def exchange(self, messages: Iterable[Message], timeout: float | None, records: bool) -> list[Message]:
         """Is `send_and_receive`. Without `records`, the caller must commit what it derives from the replies."""
         wanted = set(self._push(messages))
         if wanted:
@@ -140,7 +143,7 @@ class StudyGrid(Grid):
         is_live = self.nodes.are_timed and not self.journal.is_replaying
         if is_live:
             self._send_unsent()
-            event: Optional[dict] = {"kind": "nodes", "connected": self.nodes.connected()}
+            event: dict | None = {"kind": "nodes", "connected": self.nodes.connected()}
         else:
             event = self.journal.take("nodes") if self.nodes.are_timed else None
         if event and event["connected"] != self._connected:
@@ -223,7 +226,7 @@ class StudyGrid(Grid):
         elif not self._polls.note_question(caller).is_waiting:
             self.journal.add(event)
 
-    def _await(self, wanted: set[int], timeout: Optional[float], records: bool) -> None:
+    def _await(self, wanted: set[int], timeout: float | None, records: bool) -> None:
         """Takes in replies until the wanted ones have arrived, or have timed out."""
         while self.journal.is_replaying and wanted & self._open.keys():
             if not (event := self.journal.take("pull")):
