@@ -83,7 +83,7 @@ opt = lm_common.optimizer(args, model, tasks[0].loss.shadow)
 while not opt.ended:
     opt.seed_unit(args.seed)
     rollouts = [task.rollout() for task in tasks]
-    value = sum(task.weight * task.loss(columns) for task, columns in zip(tasks, rollouts))
+    value = sum((task.weight * task.loss(columns) for task, columns in zip(tasks, rollouts)), torch.zeros(()))
     if opt.unit[0] == 0 and opt.version % 10 == 0:
         for task, columns in zip(tasks, rollouts):
             sampled = columns["base"] == 0

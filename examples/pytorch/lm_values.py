@@ -69,7 +69,8 @@ def value_loss(records: list[dict], opt: Any) -> torch.Tensor:
     predicted = values(batch)
     by_token = torch.zeros_like(predicted)
     by_token[batch.last] = earned(records, answers).to(by_token)
-    return sum(loss(tributary.columns.answers(batch.mask, value=predicted[..., k], token_reward=by_token[..., k])) for k in range(len(rewards)))
+    losses = (loss(tributary.columns.answers(batch.mask, value=predicted[..., k], token_reward=by_token[..., k])) for k in range(len(rewards)))
+    return sum(losses, predicted.new_zeros(()))
 
 
 @torch.no_grad()

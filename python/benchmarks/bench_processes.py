@@ -10,7 +10,6 @@ import concurrent.futures
 import statistics
 import tempfile
 import time
-from typing import Optional
 
 import numpy as np
 
@@ -33,7 +32,7 @@ class SleepingClient:
         return parameters, 1, {}
 
 
-def simulated_rounds(args: argparse.Namespace, executor: Optional[concurrent.futures.Executor]) -> list[float]:
+def simulated_rounds(args: argparse.Namespace, executor: concurrent.futures.Executor | None) -> list[float]:
     """Returns the seconds of each round."""
     ends = [time.perf_counter()]
     with tempfile.TemporaryDirectory() as folder:

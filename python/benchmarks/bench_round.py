@@ -13,7 +13,7 @@ import statistics
 import tempfile
 import threading
 import time
-from typing import Iterator, Optional
+from typing import Iterator
 
 import torch
 from torch import nn
@@ -105,7 +105,7 @@ class Meter(logging.Handler):
             log.removeHandler(self)
 
 
-def simulated(model: nn.Module, per_round: int, rounds: int, processes: Optional[int], strategy: str) -> Meter:
+def simulated(model: nn.Module, per_round: int, rounds: int, processes: int | None, strategy: str) -> Meter:
     def train(model: nn.Module, config: dict) -> dict:
         if strategy != "FedAvg":  # The other strategies need a step.
             torch.optim.SGD(model.parameters(), config["lr"]).step()

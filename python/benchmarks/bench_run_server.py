@@ -43,7 +43,7 @@ class Client:
 
 class Mean:
     def aggregate(self, round: int, arrays: list[np.ndarray], results: list[Any]) -> list[np.ndarray]:
-        return [sum(result.arrays[0] for result in results) / np.float32(len(results))]
+        return [np.asarray(sum(result.arrays[0] for result in results) / np.float32(len(results)))]
 
 
 def run_site(bed: Sites, job: str, number: int, parameters: int, far: bool) -> None:

@@ -203,7 +203,7 @@ def published_rows(target: Path, rows: list[Row]) -> dict[str, dict]:
     """Returns the data file's results for these rows and their commands. Each names the system that measured it."""
     try:
         system = json.loads(target.read_text())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
     kept = system.pop("rows")
     same = [row.name for row in rows if kept.get(row.name, {}).get("command") == row.command]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import os
-from typing import Any, Callable, Iterable, Optional
+from typing import Any, Callable, Iterable
 
 import torch
 import torch.nn.functional as F
@@ -84,7 +84,7 @@ def stepping(
     steps = WARM_UP + count + 1
     data = examples(PROCESSES * batch * steps)
 
-    def train(rank: int, net: nn.Module, opt: Any, batches: Iterable, clip: Optional[Callable]) -> None:
+    def train(rank: int, net: nn.Module, opt: Any, batches: Iterable, clip: Callable | None) -> None:
         tick = Steps(WARM_UP, count, rank == 0)
         for x, y in batches:
             opt.zero_grad()
@@ -94,14 +94,14 @@ def stepping(
             opt.step()
             tick()
 
-    def worker(rank: int, clip: Optional[Callable] = None) -> None:
+    def worker(rank: int, clip: Callable | None = None) -> None:
         net = model(given.size, length)
         settings = {"workers": PROCESSES, **options.pop("settings", {})}
         opt = tributary.wrap(net, optimizer(net), steps=steps, settings=settings, **options)
         train(rank, net, opt, opt.loader(data, batch_size=batch), clip)
         opt.close()
 
-    def peer(rank: int, clip: Optional[Callable] = None) -> None:
+    def peer(rank: int, clip: Callable | None = None) -> None:
         net = with_ddp(model(given.size, length), rank, PROCESSES)
         train(rank, net, optimizer(net), DataLoader(data, batch, sampler=range(rank, len(data), PROCESSES)), clip)
 

@@ -10,7 +10,7 @@ import copy
 import itertools
 import pathlib
 import re
-from typing import Optional, Union
+from typing import Union
 
 import tributary
 from tributary._base.findings import FINDINGS
@@ -104,7 +104,7 @@ def parameters(function: ast.FunctionDef) -> str:
 def defaults(function: ast.FunctionDef) -> dict[str, str]:
     """Returns the default of each public parameter, as the cell of a table."""
     signature = function.args
-    padding: list[Optional[ast.expr]] = [None] * (len(signature.args) - len(signature.defaults))
+    padding: list[ast.expr | None] = [None] * (len(signature.args) - len(signature.defaults))
     values = [*padding, *signature.defaults, *signature.kw_defaults]
     cells = {}
     for argument, value in zip(signature.args + signature.kwonlyargs, values):
@@ -120,7 +120,7 @@ def methods(node: Definition) -> list[ast.FunctionDef]:
     return [m for m in node.body if isinstance(m, ast.FunctionDef)] if isinstance(node, ast.ClassDef) else []
 
 
-def called(node: Definition) -> Optional[ast.FunctionDef]:
+def called(node: Definition) -> ast.FunctionDef | None:
     """Returns the function itself, or the constructor of a class."""
     return node if isinstance(node, ast.FunctionDef) else next((m for m in methods(node) if m.name == "__init__"), None)
 

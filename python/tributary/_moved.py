@@ -4,7 +4,6 @@ import importlib
 import sys
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Optional
 
 # The present location of each module that such a pickle can name.
 MOVED = {
@@ -19,7 +18,7 @@ MOVED = {
 class MovedModules:
     """An import hook for `sys.meta_path` that resolves a former name to the module itself, not to a copy."""
 
-    def find_spec(self, name: str, path: object = None, target: object = None) -> Optional[ModuleSpec]:
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         package, _, former = name.rpartition(".")
         if package != __package__ or former not in MOVED:
             return None

@@ -3,7 +3,7 @@
 Gradients flow through them, and padding never reaches the loss.
 """
 
-from typing import Any, Mapping, Optional
+from typing import Any, Mapping
 
 import torch
 
@@ -106,7 +106,7 @@ def pairs(
 
 
 def groups(
-    logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: Optional[torch.Tensor] = None, **columns: Any
+    logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: torch.Tensor | None = None, **columns: Any
 ) -> Columns:
     """Returns the input tensors of a loss over several sampled answers per prompt, such as GRPO, as a dictionary.
 

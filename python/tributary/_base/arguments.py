@@ -1,7 +1,7 @@
 """Defaults that come from a launcher, and arguments in the form that a job accepts."""
 
 import os
-from typing import Any, Optional
+from typing import Any
 
 import numpy as np
 
@@ -16,7 +16,7 @@ IGNORED_WHEN_OFF = ("differentiable", "maximize")
 WITH_BASE = ("sam", "coto")
 
 
-def job_name(job: Optional[str]) -> str:
+def job_name(job: str | None) -> str:
     """Returns the name that the script gave, or else the one that `tributary run` gave."""
     name = os.environ.get("TRIBUTARY_JOB") if job is None else job
     if not name and job is None:
@@ -38,7 +38,7 @@ def launcher_ranks(group_size: int = 1, least: int = 1) -> int:
     return launchers.count("TRIBUTARY_RANKS") or max(least, workers * (launcher_bundle() or 1))
 
 
-def launcher_bundle() -> Optional[int]:
+def launcher_bundle() -> int | None:
     """Returns the ranks per bundle that `tributary run --bundle` or TRIBUTARY_BUNDLE asks for, or None."""
     return launchers.count("TRIBUTARY_BUNDLE")
 

@@ -1,6 +1,6 @@
 """Answers the worker's queries for derivatives with functions over numpy arrays."""
 
-from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional
+from typing import TYPE_CHECKING, Any, Callable, Mapping
 
 import numpy as np
 
@@ -35,7 +35,7 @@ def write(to: Any, grads: Any) -> None:
         np.copyto(to[name], g, casting="same_kind")
 
 
-def derive(session: "Session", rank: int, functions: Mapping[str, Optional[Callable]]) -> Optional[float]:
+def derive(session: "Session", rank: int, functions: Mapping[str, Callable | None]) -> float | None:
     """Computes all that the rule needs from a rank.
 
     Returns the first loss that a function has returned, if there is one.

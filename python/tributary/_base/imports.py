@@ -3,7 +3,7 @@
 import importlib.machinery
 import sys
 import types
-from typing import Any, Callable, Optional, Sequence
+from typing import Any, Callable, Sequence
 
 Hook = Callable[[types.ModuleType], None]
 
@@ -25,8 +25,8 @@ class _Finder:
         self.hooks: dict[str, list[Hook]] = {}
 
     def find_spec(
-        self, name: str, path: Optional[Sequence[str]] = None, target: Optional[types.ModuleType] = None
-    ) -> Optional[importlib.machinery.ModuleSpec]:
+        self, name: str, path: Sequence[str] | None = None, target: types.ModuleType | None = None
+    ) -> importlib.machinery.ModuleSpec | None:
         hooks = self.hooks.pop(name, None)  # The search below comes to this finder again.
         if hooks is None:
             return None

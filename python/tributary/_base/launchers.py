@@ -2,7 +2,7 @@
 
 import os
 import sys
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 
 from ..errors import Invalid
 
@@ -50,7 +50,7 @@ def active() -> list[Launcher]:
     return [launcher for launcher in LAUNCHERS if any(mark in os.environ for mark in launcher.marks)]
 
 
-def count(variable: str) -> Optional[int]:
+def count(variable: str) -> int | None:
     """Returns the value of an environment variable that counts something, or None if it is not set."""
     text = os.environ.get(variable, "").strip()
     if text and not (text.isdecimal() and int(text) > 0):
@@ -69,7 +69,7 @@ def is_first() -> bool:
     return next(filter(None, indexes), "0") == "0"
 
 
-def local_index() -> Optional[int]:
+def local_index() -> int | None:
     """Returns this process's index on its machine, by which it chooses a GPU, or None if no launcher gives one."""
     for launcher in active():
         # A single task of srun may be an interactive shell, whose programs may use all of its GPUs.

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from typing import Any, Collection, Optional
+from typing import Any, Collection
 
 from .inspection import attributes_of
 
@@ -10,7 +10,7 @@ PREFIX = "base_model.model."  # A model that got its adapter from transformers' 
 COMPILED = "_orig_mod."
 
 
-def describe_adapter(model: Any, tensors: Collection[str]) -> Optional[dict[str, Any]]:
+def describe_adapter(model: Any, tensors: Collection[str]) -> dict[str, Any] | None:
     """Returns the job's `peft_adapter` (job/peft.go), or None if the model has none. `tensors` are the job's names."""
     peft = sys.modules.get("peft")
     if peft is None:
@@ -52,7 +52,7 @@ def _describe(peft: Any, owners: dict[str, Any], tensors: set[str]) -> dict[str,
     return {"config": json.loads(json.dumps(config, default=_plain)), "names": names}
 
 
-def _saved_names(peft: Any, module: Any, adapter: str, prefix: str) -> dict[str, Optional[str]]:
+def _saved_names(peft: Any, module: Any, adapter: str, prefix: str) -> dict[str, str | None]:
     """Returns the model's name for each tensor that PEFT would save, or None for one that PEFT computes.
 
     PEFT gets tensors without values, because it would gather sharded ones, and only one process is here.

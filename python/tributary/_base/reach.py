@@ -7,7 +7,7 @@ of a federated client's state. They differ only in what they collect, and in whe
 import functools
 import sys
 import types
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 from .inspection import attributes_of, operands_in, words_in
 from .script_files import UserCode
@@ -31,7 +31,7 @@ class Variable:
         """Returns the present value."""
         try:
             return object.__getattribute__(self._holder, self._name)
-        except (AttributeError, ValueError):  # An empty cell raises ValueError.
+        except AttributeError, ValueError:  # An empty cell raises ValueError.
             return _UNSET
 
     def write(self, value: Any) -> None:
@@ -102,7 +102,7 @@ def _by_type(*objects: Any) -> dict[str, Any]:
 class Reach:
     """Follows the script's own functions and classes. Of a library's function, it follows only what that wraps."""
 
-    def __init__(self, code: Optional[UserCode] = None) -> None:
+    def __init__(self, code: UserCode | None = None) -> None:
         self.is_users = functools.lru_cache(maxsize=None)((code or UserCode()).has_module)
 
     def of(self, x: Any) -> dict[str, Any]:

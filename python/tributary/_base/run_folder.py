@@ -5,10 +5,10 @@ import hashlib
 import json
 import os
 import sys
-from typing import NoReturn, Optional
+from typing import NoReturn
 
 
-def path_of(kind: str, *key: object) -> Optional[str]:
+def path_of(kind: str, *key: object) -> str | None:
     """Returns the path of the file for a key, or None under other launchers."""
     folder = os.environ.get("TRIBUTARY_RUN_FOLDER")
     name = hashlib.sha256(repr(key).encode(errors="replace")).hexdigest()[:32]

@@ -10,14 +10,14 @@ import os
 import shutil
 import tempfile
 from pathlib import Path
-from typing import Iterator, Optional
+from typing import Iterator
 
 from . import launchers
 
 MEMORY_SHARE = 0.25  # of the available memory, for the files of all processes of a launch
 
 
-def memory_file() -> Optional[int]:
+def memory_file() -> int | None:
     """Returns the descriptor of a new file in memory, or None on a system without such files."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create("tributary")

@@ -111,7 +111,7 @@ def _calling_file() -> str:
     return ""
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _installed_with(path: str) -> frozenset[str]:
     """Returns the top packages of the distribution that has installed a file. A project may have several."""
     installed = _INSTALLED.match(path)

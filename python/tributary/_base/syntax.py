@@ -6,7 +6,7 @@ import inspect
 import linecache
 import operator
 import types
-from typing import Any, Callable, Iterable, Iterator, Mapping, Optional, Union
+from typing import Any, Callable, Iterable, Iterator, Mapping, Union
 
 from .inspection import attributes_of
 from .threads import without_warnings
@@ -20,18 +20,18 @@ _OPERATORS: dict[type, Callable] = {ast.Add: operator.add, ast.Sub: operator.sub
 
 
 @functools.lru_cache(maxsize=32)
-def _parsed(text: str) -> dict[tuple[str, int], Union[ast.Module, Function]]:
+def _parsed(text: str) -> dict[tuple[str, int], ast.Module | Function]:
     """Returns a file and its functions by the name and the first line that their code has."""
     try:
         with without_warnings():  # Python has reported invalid escapes when it compiled the file.
             tree = ast.parse(text)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return {}
     functions = (node for node in ast.walk(tree) if isinstance(node, FUNCTIONS))
     return {("<module>", 0): tree, **{(f.name, min(x.lineno for x in (f, *f.decorator_list))): f for f in functions}}
 
 
-def tree_of(code: types.CodeType) -> Union[ast.Module, Function, None]:
+def tree_of(code: types.CodeType) -> ast.Module | Function | None:
     """Returns the tree of a function, a file or a notebook's cell, or None if its source cannot be read."""
     text = "".join(linecache.getlines(code.co_filename))
     line = 0 if code.co_name == "<module>" else code.co_firstlineno
@@ -52,7 +52,7 @@ def loops_around(tree: ast.AST, line: int) -> list[Loop]:
     return [loop for loop in loops if loop.lineno <= line <= (loop.end_lineno or 0)]
 
 
-def loop_at(tree: ast.AST, line: int) -> Optional[ast.For]:
+def loop_at(tree: ast.AST, line: int) -> ast.For | None:
     """Returns the `for` loop that takes its next item in a line."""
     loops = (loop for loop in loops_around(tree, line) if isinstance(loop, ast.For))
     return next((loop for loop in loops if line <= (loop.iter.end_lineno or 0)), None)

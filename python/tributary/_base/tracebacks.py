@@ -4,7 +4,7 @@ import opcode
 import os
 import sys
 from types import TracebackType
-from typing import Iterator, Optional
+from typing import Iterator
 
 from ..errors import TributaryError
 
@@ -16,7 +16,7 @@ def install() -> None:
     """Adds a hook before Python's own, which still prints the traceback."""
     previous = sys.excepthook
 
-    def hook(kind: type[BaseException], error: BaseException, traceback: Optional[TracebackType]) -> None:
+    def hook(kind: type[BaseException], error: BaseException, traceback: TracebackType | None) -> None:
         if os.environ.get(VARIABLE) != "full" and shorten(error):
             traceback = error.__traceback__
         previous(kind, error, traceback)
@@ -34,7 +34,7 @@ def shorten(error: BaseException) -> bool:
     return found
 
 
-def _chain(error: Optional[BaseException]) -> Iterator[BaseException]:
+def _chain(error: BaseException | None) -> Iterator[BaseException]:
     seen = set()
     while error is not None and id(error) not in seen:
         seen.add(id(error))
@@ -42,7 +42,7 @@ def _chain(error: Optional[BaseException]) -> Iterator[BaseException]:
         error = error.__cause__ or error.__context__
 
 
-def _entries(traceback: Optional[TracebackType]) -> Iterator[TracebackType]:
+def _entries(traceback: TracebackType | None) -> Iterator[TracebackType]:
     while traceback is not None:
         yield traceback
         traceback = traceback.tb_next
@@ -62,7 +62,7 @@ def _is_ours(error: BaseException) -> bool:
     return False
 
 
-def _of_script(traceback: Optional[TracebackType]) -> Optional[TracebackType]:
+def _of_script(traceback: TracebackType | None) -> TracebackType | None:
     kept = None
     calls_ours = False
     for entry in reversed(list(_entries(traceback))):

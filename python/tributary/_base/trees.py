@@ -5,7 +5,7 @@ An array's name is its path, joined by dots.
 
 import numbers
 from collections.abc import Mapping
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import numpy as np
 
@@ -22,12 +22,12 @@ def is_nested(tensors: Any) -> bool:
 def _stacks(values: Any) -> bool:
     try:
         np.asarray(values, np.float32)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return True
 
 
-def _children(node: Any) -> Optional[list[tuple[Any, Any]]]:
+def _children(node: Any) -> list[tuple[Any, Any]] | None:
     """Returns the keys and values of a container, or None for a leaf. A list of numbers is a leaf."""
     if isinstance(node, Mapping):
         return list(node.items())

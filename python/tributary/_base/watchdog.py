@@ -16,7 +16,7 @@ import socket
 import sys
 import threading
 import traceback
-from typing import Any, Optional
+from typing import Any
 
 from .launchers import in_notebook
 
@@ -44,7 +44,7 @@ def _is_unused(number: int) -> bool:
     return signal.getsignal(number) == signal.SIG_DFL
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _exit_signal() -> int:
     """Returns a signal that makes this process exit with a failure, without the GIL."""
     number = _borrow_signal()
@@ -53,7 +53,7 @@ def _exit_signal() -> int:
     return number
 
 
-def _describe_process(thread: Optional[int], stack_signal: int) -> dict:
+def _describe_process(thread: int | None, stack_signal: int) -> dict:
     try:
         with open("/proc/sys/kernel/random/boot_id") as boot:
             space = f"{boot.read().strip()} {os.readlink('/proc/self/ns/pid')}"
@@ -148,7 +148,7 @@ def say_waiting() -> None:
             watchdog.say("waiting")
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _describe_member(pid: int) -> dict:
     """Describes a process that has no Go worker. It writes its stacks to its own standard error."""
     number = _borrow_signal()

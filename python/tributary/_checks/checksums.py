@@ -68,7 +68,7 @@ def _of_plain(x: object) -> bytes:
 def _of_tensor(t: "torch.Tensor") -> bytes:
     try:
         return _of_array(t.numpy())  # Most tensors need only this call, and each call of torch misses the caches.
-    except (RuntimeError, TypeError):
+    except RuntimeError, TypeError:
         pass
     import torch
 

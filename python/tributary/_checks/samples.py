@@ -4,7 +4,7 @@ import dataclasses
 import math
 import numbers
 import zlib
-from typing import Iterable, Mapping, Optional
+from typing import Iterable, Mapping
 
 import numpy as np
 import torch
@@ -169,7 +169,7 @@ def differences(these: Prints, those: Prints, floor: float = 0) -> dict[str, flo
     return found
 
 
-def first_difference(these: Prints, those: Prints, tolerance: float, floor: float = 0) -> Optional[str]:
+def first_difference(these: Prints, those: Prints, tolerance: float, floor: float = 0) -> str | None:
     """Returns the name of the first value whose entry in `differences` exceeds `tolerance`, or None."""
     return next((name for name, share in differences(these, those, floor).items() if share > tolerance), None)
 

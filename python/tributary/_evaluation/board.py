@@ -6,7 +6,6 @@ import select
 import socket
 import subprocess
 import weakref
-from typing import Optional
 
 from ..errors import TributaryError
 from .._worker import Worker, flags
@@ -25,7 +24,7 @@ class Board:
         self.failure = "the broker does not answer"
         self._request = {"name": job, "submission": submission}
         self._flags = [*flags(**connection), "--direct=off", "--log-level=error"]
-        self._worker: Optional[Worker] = None
+        self._worker: Worker | None = None
         self._is_open = False
         self._patience = OPENING
 

@@ -15,7 +15,7 @@ import itertools
 import json
 import math
 import operator
-from typing import Callable, Iterable, Iterator, NamedTuple, Optional
+from typing import Callable, Iterable, Iterator, NamedTuple
 
 PATIENCE = 1.0  # A caller counts as lost after these seconds and three of its batches without a note.
 HEARTBEAT = 0.25  # the seconds between two notes of a caller that waits
@@ -72,13 +72,13 @@ class Note(NamedTuple):
         return json.dumps([*(f"{batches:x}" for batches in self[:3]), *self[3:]])
 
     @staticmethod
-    def decode(text: str, everything: int) -> Optional["Note"]:
+    def decode(text: str, everything: int) -> "Note" | None:
         """Returns another caller's note, or None if it is malformed."""
         try:
             *sets, pace, left = json.loads(text)
             computed, computing, lacks = (int(batches, 16) & everything for batches in sets)
             return Note(computed, computing, lacks, pace, bool(left)) if 0 <= pace < 1e6 else None
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             return None
 
 
@@ -86,7 +86,7 @@ class Note(NamedTuple):
 class _Peer:
     note: Note
     heard: float
-    agrees: Optional[bool] = None  # whether its batch 0 had the same result; None until that has arrived
+    agrees: bool | None = None  # whether its batch 0 had the same result; None until that has arrived
     asked: int = 0  # the batches whose results were requested from it
 
 
@@ -109,7 +109,7 @@ class Caller:
         self._began = now  # the start of the present batch
         self._progress = now  # when a batch was last computed by any caller
         self._overdue = False
-        self._posted: tuple[Optional[Note], float] = None, now
+        self._posted: tuple[Note | None, float] = None, now
 
     # Inputs.
 
@@ -154,7 +154,7 @@ class Caller:
 
     # Outputs.
 
-    def note(self, now: float) -> Optional[str]:
+    def note(self, now: float) -> str | None:
         """Returns the note to post, if one is due. Results that have only arrived do not make it due, but the last."""
         state = self._own._replace(lacks=bool(self._own.lacks))
         if state == self._posted[0] and now - self._posted[1] < HEARTBEAT:

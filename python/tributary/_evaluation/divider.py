@@ -16,7 +16,7 @@ import re
 import sys
 import threading
 import traceback
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 
@@ -46,7 +46,7 @@ class Divider:
     """
 
     def __init__(
-        self, job: str, connection: dict, submission: str, ranks: int, due: Due, waits: Optional[EvaluationWaits] = None
+        self, job: str, connection: dict, submission: str, ranks: int, due: Due, waits: EvaluationWaits | None = None
     ) -> None:
         other_threads.trainers.add(threading.current_thread())
         self.has_peers = ranks > 1
@@ -94,7 +94,7 @@ class Divider:
         results = self.divide(Evaluation(functools.partial(_apply, function), loader, model))
         return [function(batch) for batch in loader] if results is None else list(results)
 
-    def divide(self, evaluation: Evaluation) -> Optional[Iterator]:
+    def divide(self, evaluation: Evaluation) -> Iterator | None:
         """Returns the results in order, or None if the caller has to evaluate alone."""
         try:
             return self._divide(evaluation)
@@ -102,7 +102,7 @@ class Divider:
             self.explain(reason, evaluation.asked)
             return None
 
-    def _divide(self, evaluation: Evaluation) -> Optional[Iterator]:
+    def _divide(self, evaluation: Evaluation) -> Iterator | None:
         if _has_process_group():
             raise Undivided("the members of its process group may have to keep in step")
         call = digest(self._due.version, evaluation.name, _script_lines())
@@ -138,7 +138,7 @@ class Divider:
         elif self._waits is not None:
             self._waits.excuse()
 
-    def _why_alone(self, sharing: Optional[Sharing]) -> str:
+    def _why_alone(self, sharing: Sharing | None) -> str:
         if sharing is None or not self._board.is_open:
             return f"this process cannot reach the others: {self._board.failure}"
         if sharing.caller.has_rivals:

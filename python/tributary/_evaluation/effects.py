@@ -5,7 +5,7 @@ import contextlib
 import itertools
 import operator
 import types
-from typing import Any, Iterable, Iterator, Optional, Sequence
+from typing import Any, Iterable, Iterator, Sequence
 
 import numpy as np
 import torch
@@ -163,7 +163,7 @@ class _DataTensors(_Tensors):
     def __init__(self, found: list[tuple[Path, torch.Tensor]]) -> None:
         super().__init__(found)
         self._versioned = [t for _, t in found if not t.is_inference()]
-        self._unchanged: Optional[list[int]] = None
+        self._unchanged: list[int] | None = None
 
     def changes(self) -> list[Path]:
         versions = [t._version for t in self._versioned]
@@ -310,7 +310,7 @@ def append(roots: dict[str, Any], appended: Appended, reach: Reach) -> None:
         list.extend(target, items)
 
 
-def forward_hook_of_script(model: torch.nn.Module) -> Optional[str]:
+def forward_hook_of_script(model: torch.nn.Module) -> str | None:
     """Returns the name of a forward hook that the model runs, and that no framework has registered."""
     tables = [torch.nn.modules.module._global_forward_hooks, torch.nn.modules.module._global_forward_pre_hooks]
     tables += (table for m in model.modules() for table in (m._forward_hooks, m._forward_pre_hooks))

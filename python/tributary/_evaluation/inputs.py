@@ -2,7 +2,7 @@
 
 import pickle
 import zlib
-from typing import Any, Iterable, Iterator, Mapping, Optional
+from typing import Any, Iterable, Iterator, Mapping
 
 import torch
 
@@ -19,7 +19,7 @@ def own_weights(module: torch.nn.Module) -> list[torch.Tensor]:
     return [*module.parameters(recurse=False), *buffers]
 
 
-def checksums_of_modules(modules: Iterable[torch.nn.Module]) -> Optional[list[list[int]]]:
+def checksums_of_modules(modules: Iterable[torch.nn.Module]) -> list[list[int]] | None:
     """Returns checksums of all weights of some modules and their submodules, or None if a weight shows no values.
 
     The result depends neither on the order of the modules, nor on where a layer keeps its scales at present.
@@ -59,7 +59,7 @@ def _attached(owner: object, depth: int) -> Iterator[torch.Tensor]:
             yield from _attached(x, depth - 1)
 
 
-def checksum_of_batch(batch: object) -> Optional[int]:
+def checksum_of_batch(batch: object) -> int | None:
     """Returns a checksum of all values in a batch of any class, or None if it has an object that hides them."""
     checksum = _Checksum()
     pickler = _Describer(checksum, protocol=4)

@@ -3,7 +3,7 @@
 import collections
 import operator
 import weakref
-from typing import Any, Callable, Iterator, NamedTuple, Optional
+from typing import Any, Callable, Iterator, NamedTuple
 
 import torch
 from torch.utils.data import DataLoader
@@ -65,7 +65,7 @@ class _WatchedCollator:
         self._collate: Callable = loader.collate_fn
         self._dataset = loader.dataset
         self._before = OwnGenerators(self._collate, self._dataset).values
-        self._own: Optional[OwnGenerators] = None
+        self._own: OwnGenerators | None = None
 
     def __call__(self, examples: Any) -> Read:
         batch = self._collate(examples)

@@ -5,7 +5,7 @@ import dataclasses
 import functools
 import hashlib
 import itertools
-from typing import Any, Callable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterator, Sequence
 
 import torch
 
@@ -34,7 +34,7 @@ class Evaluation:
     loader: Any
     model: torch.nn.Module
     name: object = None  # plain values that tell it from other evaluations
-    limit: Optional[int] = None  # the most batches
+    limit: int | None = None  # the most batches
     asked: bool = True  # whether the script has asked to divide it
     owner: object = None  # the trainer or module whose method is the step
     ignored: Sequence[object] = ()  # objects in the owner whose changes do not count

@@ -6,7 +6,7 @@ for the hook `aggregate`. Both are encodings of `plain_values`, in the memory th
 """
 
 import os
-from typing import Any, Sequence, Union
+from typing import Any, Sequence
 
 import numpy as np
 
@@ -49,7 +49,7 @@ def with_entries(worker: Worker, call: dict) -> dict:
 def write_result(worker: Worker, call: dict, model: Arrays, result: Any) -> dict:
     """Is like `write` for a valid result of `fit`. An array that the model's vector holds exactly is not sent again."""
     trained = as_arrays(result[0], "fit")
-    arrays: Sequence[Union[np.ndarray, Slice]] = trained
+    arrays: Sequence[np.ndarray | Slice] = trained
     if model.fits(trained):
         arrays = [(offset, x.shape) if x.dtype == np.float32 else x for x, offset in zip(trained, model.offsets)]
     try:

@@ -2,7 +2,7 @@
 
 import math
 import numbers
-from typing import Any, Mapping, Optional
+from typing import Any, Mapping
 
 import numpy as np
 
@@ -50,7 +50,7 @@ def array_metrics(metrics: Mapping[Any, Any], largest: float) -> tuple[dict[str,
             continue
         try:
             array = np.asarray(value.tolist() if hasattr(value, "tolist") else value)
-        except (TypeError, ValueError, RuntimeError):  # such as rows of different lengths
+        except TypeError, ValueError, RuntimeError:  # such as rows of different lengths
             array = np.asarray(None)
         if array.dtype.kind in "fiub" and np.isfinite(array).all():
             arrays[str(name)] = array.astype(float)
@@ -64,7 +64,7 @@ def _count(value: Any) -> int:
     return sum(map(_count, value)) if isinstance(value, (list, tuple)) else math.prod(getattr(value, "shape", ()))
 
 
-def number(value: Any) -> Optional[float]:
+def number(value: Any) -> float | None:
     """Returns the value of a real number, or of an array or a tensor that is one, and otherwise None."""
     if getattr(value, "ndim", None) == 0 or (hasattr(value, "numel") and value.numel() == 1):
         value = value.item()

@@ -4,7 +4,7 @@ import contextlib
 import gc
 import time
 import weakref
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 SHARE = 0.05  # Collections that may free no model take at most this share of the time.
 FROZEN_AT_START = 2000  # Some versions of Python count their immortal objects as frozen.
@@ -17,7 +17,7 @@ class Collector:
     """
 
     def __init__(self) -> None:
-        self._watched: Optional[weakref.ref] = None  # the latest client's model
+        self._watched: weakref.ref | None = None  # the latest client's model
         self._frees_models = True  # whether a collection freed the watched model when it last had the chance
         self._due = 0.0
         self._calls = 0

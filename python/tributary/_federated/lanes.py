@@ -1,6 +1,6 @@
 """Passes parameters through the lanes of a simulation or a site (cmd/internal/bridge/federation/lanes.go)."""
 
-from typing import Any, Optional
+from typing import Any
 
 import numpy as np
 
@@ -23,8 +23,8 @@ class Lane(Calls):
         arrays: Arrays,
         given: np.ndarray,
         trained: np.ndarray,
-        shift: Optional[np.ndarray] = None,
-        mean: Optional[np.ndarray] = None,
+        shift: np.ndarray | None = None,
+        mean: np.ndarray | None = None,
     ) -> None:
         self.arrays = arrays
         self.secret_seeds = False
@@ -47,11 +47,11 @@ class Lane(Calls):
         return lane
 
     @classmethod
-    def apart(cls, arrays: Arrays, given: np.ndarray, shift: Optional[np.ndarray]) -> "Lane":
+    def apart(cls, arrays: Arrays, given: np.ndarray, shift: np.ndarray | None) -> "Lane":
         """Returns a lane whose results stay in this process."""
         return cls(arrays, given, np.empty_like(given), shift, None if shift is None else np.empty_like(given))
 
-    def invoke(self, client: Any, call: dict, secret: Optional[SecretSeed] = None) -> Any:
+    def invoke(self, client: Any, call: dict, secret: SecretSeed | None = None) -> Any:
         """Calls the client's method, with the correction of its steps that the call asks for."""
         asked = call.get("correction")
         if asked is None:

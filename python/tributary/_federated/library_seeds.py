@@ -11,7 +11,7 @@ import functools
 import inspect
 import sys
 from types import FrameType, ModuleType
-from typing import Any, Callable, ContextManager, Iterator, Optional, Protocol
+from typing import Any, Callable, ContextManager, Iterator, Protocol
 
 from .._base.imports import after_import
 from .._base.inspection import attributes_of
@@ -41,11 +41,11 @@ class Mixer(Protocol):
     def overriding(self, given: object) -> ContextManager[None]: ...
 
 
-_current: contextvars.ContextVar[Optional[Mixer]] = contextvars.ContextVar("round_seed", default=None)
+_current: contextvars.ContextVar[Mixer | None] = contextvars.ContextVar("round_seed", default=None)
 
 
 @contextlib.contextmanager
-def mixing(seed: Optional[Mixer]) -> Iterator[None]:
+def mixing(seed: Mixer | None) -> Iterator[None]:
     """Mixes a seed into the libraries' own within the block. None leaves those as they are."""
     _install()
     token = _current.set(seed)
@@ -55,7 +55,7 @@ def mixing(seed: Optional[Mixer]) -> Iterator[None]:
         _current.reset(token)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _install() -> None:
     for module, name in SEEDERS:
         after_import(module, functools.partial(_wrap_seeder, name))
@@ -80,7 +80,7 @@ def _wrap_seeder(name: str, module: ModuleType) -> None:
             setattr(sys.modules[other], name, seeder)
 
 
-def _is_called_by_library(wrapper: Optional[FrameType]) -> bool:
+def _is_called_by_library(wrapper: FrameType | None) -> bool:
     caller = wrapper and wrapper.f_back
     if caller and caller.f_code.co_name == "enable_full_determinism":  # It only passes its argument on.
         caller = caller.f_back
@@ -90,7 +90,7 @@ def _is_called_by_library(wrapper: Optional[FrameType]) -> bool:
 def _wrap_sampler(path: str, keyword: str, module: ModuleType) -> None:
     class_name, _, name = path.rpartition(".")
     owner = getattr(module, class_name, None) if class_name else module
-    original: Optional[Callable[..., Any]] = vars(owner).get(name) if owner else None
+    original: Callable[..., Any] | None = vars(owner).get(name) if owner else None
     if original is None:
         return
 

@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 import time
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 from .round_metrics import has_loss
 
@@ -25,13 +25,13 @@ def is_screen(stream: Any) -> bool:
         return True
     try:
         return bool(stream.isatty())
-    except (AttributeError, OSError, ValueError):
+    except AttributeError, OSError, ValueError:
         return False
 
 
 def logger_shows_rounds() -> bool:
     """Reports whether the message about each round reaches the screen."""
-    logger: Optional[logging.Logger] = log if log.isEnabledFor(logging.INFO) else None
+    logger: logging.Logger | None = log if log.isEnabledFor(logging.INFO) else None
     while logger:
         if any(handler.level <= logging.INFO and _is_visible(handler) for handler in logger.handlers):
             return True
@@ -60,7 +60,7 @@ class StatusLine:
     def columns(self) -> int:
         try:
             return os.get_terminal_size(self._stream.fileno()).columns or DEFAULT_COLUMNS
-        except (AttributeError, OSError, ValueError):
+        except AttributeError, OSError, ValueError:
             return DEFAULT_COLUMNS
 
     def show(self, text: str, end: str = "\r") -> None:
@@ -112,16 +112,16 @@ class StatusLine:
 class Progress:
     """Follows the Go worker's calls, and shows the round, the latest evaluation and the time left."""
 
-    def __init__(self, line: Optional[StatusLine], clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, line: StatusLine | None, clock: Callable[[], float] = time.monotonic) -> None:
         self._line = line
         self._clock = clock
         self._began = clock()
-        self._drawn: Optional[float] = None  # when the line was last drawn
+        self._drawn: float | None = None  # when the line was last drawn
         self._round = 0  # the round in progress; 0 while the rounds of an earlier process are reported
         self._done = 0
         self._total = 0
         self._marks: list[tuple[int, float]] = []  # rounds done and time, at the start and after the first round
-        self._seconds_per_round: Optional[float] = None
+        self._seconds_per_round: float | None = None
         self._ended = self._began  # when the latest round ended
         self._evaluation: list[str] = []
         self._loss: list[str] = []

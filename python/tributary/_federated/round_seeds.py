@@ -5,7 +5,7 @@ import hashlib
 import random
 import secrets
 import sys
-from typing import Any, Iterator, Optional, Sequence
+from typing import Any, Iterator, Sequence
 
 import numpy as np
 
@@ -23,7 +23,7 @@ class SecretSeed(int):
 
     key: bytes
 
-    def __new__(cls, value: Optional[int] = None) -> "SecretSeed":
+    def __new__(cls, value: int | None = None) -> "SecretSeed":
         seed = super().__new__(cls, secrets.randbits(31) if value is None else value)
         seed.key = secrets.token_bytes(32)
         return seed

@@ -2,7 +2,7 @@
 
 import contextlib
 import sys
-from typing import Iterator, Optional
+from typing import Iterator
 
 from . import random_states
 from .state_files import CallState
@@ -62,6 +62,6 @@ class ScriptGenerators:
         return file.store()
 
 
-def _torch_seed() -> Optional[int]:
+def _torch_seed() -> int | None:
     torch = sys.modules.get("torch")
     return torch.initial_seed() if torch else None

@@ -1,7 +1,7 @@
 """Looks after the models that outlive their clients, because the script keeps them."""
 
 import weakref
-from typing import Any, Optional, Sequence, Union
+from typing import Any, Sequence, Union
 
 import numpy as np
 
@@ -70,8 +70,8 @@ class HiddenModels:
 
     def __init__(self, initial: np.ndarray) -> None:
         self._initial = checksum_of_values(initial, SAMPLE)
-        self._last: Optional[int] = None  # what a model of all clients holds now
-        self._last_of_first: Optional[int] = None  # what a model of client 0 alone holds now
+        self._last: int | None = None  # what a model of all clients holds now
+        self._last_of_first: int | None = None  # what a model of client 0 alone holds now
         self.inherited = self._initial in _left_by_arrays
 
     def note_client(self, number: int, client: Any) -> None:

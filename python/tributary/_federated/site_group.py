@@ -2,7 +2,7 @@
 
 import datetime
 import pickle
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 import numpy as np
 import torch
@@ -78,7 +78,7 @@ class SiteGroup:
             raise getattr(errors, kind, errors.TributaryError)(text)
         return message["final"]
 
-    def _exchange(self, message: Optional[dict]) -> dict:
+    def _exchange(self, message: dict | None) -> dict:
         """Returns the first process's message in all processes."""
         data = np.frombuffer(bytearray(pickle.dumps(message)), np.uint8)
         size = np.array([len(data)])

@@ -4,7 +4,7 @@ import functools
 import importlib
 import sys
 import types
-from typing import Any, Optional
+from typing import Any
 
 from .._frameworks.contract import Contract
 from ..errors import Invalid
@@ -66,7 +66,7 @@ def set_message_id(metadata: Any, id: str) -> None:
         CONTRACT._replace(names={"Metadata": ("_message_id",)}).check("flwr", {"Metadata": object()})
 
 
-def parse_pairs(flag: str, given: Optional[list[str]]) -> dict:
+def parse_pairs(flag: str, given: list[str] | None) -> dict:
     """Returns the values of --run-config or --node-config."""
     try:
         values = find("flwr.common.config").parse_config_args(given)
@@ -78,7 +78,7 @@ def parse_pairs(flag: str, given: Optional[list[str]]) -> dict:
     return values
 
 
-def run_config(defaults: dict, given: Optional[list[str]]) -> dict:
+def run_config(defaults: dict, given: list[str] | None) -> dict:
     """Returns an app's default config with the values of --run-config."""
     try:
         config = find("flwr.common.config").flatten_dict(defaults)

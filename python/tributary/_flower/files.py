@@ -77,7 +77,7 @@ def read(file: pathlib.Path) -> dict:
             values = plain_values.decode(read_into, file.stat().st_size - CHECKSUM_BYTES)
             if data.read() == checksum.to_bytes(CHECKSUM_BYTES, "little"):
                 return values
-    except (OSError, plain_values.Malformed):
+    except OSError, plain_values.Malformed:
         pass
     raise Invalid(f"{file} is missing or damaged: restore it from a copy, or choose another --dir")
 

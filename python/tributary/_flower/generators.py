@@ -3,7 +3,7 @@
 import random
 import secrets
 import sys
-from typing import Any, Optional
+from typing import Any
 
 import numpy as np
 
@@ -17,11 +17,11 @@ SECRET_BITS = 128
 class Generators:
     """Seeds `random`, numpy, torch, TensorFlow and Keras. If torch is imported later, it gets the latest seed."""
 
-    def __init__(self, seed: Optional[int]) -> None:
+    def __init__(self, seed: int | None) -> None:
         self.seed(seed)
         after_import("torch", self._seed_torch)
 
-    def seed(self, value: Optional[int]) -> None:
+    def seed(self, value: int | None) -> None:
         """Seeds the generators. None stands for a new secret seed."""
         self._value = secrets.randbits(SECRET_BITS) if value is None else value
         if keras := sys.modules.get("keras"):  # It seeds numpy and `random` too, so it comes first.

@@ -7,7 +7,6 @@ after the files `N.LABEL` that are attached to it. Only the newest attachment wi
 import collections
 import pathlib
 import shutil
-from typing import Optional
 
 from ..errors import Invalid
 from . import files
@@ -19,7 +18,7 @@ STATES = "states"  # These attachments have the nodes' states that have changed.
 class Journal:
     """Gives out the recorded events, and then takes new ones. Without a folder, it records nothing."""
 
-    def __init__(self, folder: Optional[pathlib.Path]) -> None:
+    def __init__(self, folder: pathlib.Path | None) -> None:
         self.folder = folder
         self.states = States()
         self.growth = 0  # the bytes that this process has added, without those that later commits replace
@@ -68,14 +67,14 @@ class Journal:
         """Whether recorded events are left."""
         return bool(self._recorded) or self._read < self._entries
 
-    def take(self, *kinds: str) -> Optional[dict]:
+    def take(self, *kinds: str) -> dict | None:
         """Returns the next recorded event, unless there is none or it has another kind."""
         if not self._recorded and self._read < self._entries:
             self._read += 1
             self._recorded.extend(files.read(self._path(self._read))["events"])
         return self._recorded.popleft() if self._recorded and self._recorded[0]["kind"] in kinds else None
 
-    def attachment(self, label: str) -> Optional[dict]:
+    def attachment(self, label: str) -> dict | None:
         """Returns the newest attachment with a label, if there is one."""
         return files.read(self._path(self._attached[label], label)) if label in self._attached else None
 

@@ -8,7 +8,7 @@ import copy
 import functools
 import time
 import types
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 from flwr.app import Message
 from flwr.server import History, Server, SimpleClientManager
@@ -75,7 +75,7 @@ class _Composed(Exception):
 
 
 def _call_clients(
-    grid: StudyGrid, method: str, client_instructions: list, max_workers: Any, timeout: Optional[float], group_id: int
+    grid: StudyGrid, method: str, client_instructions: list, max_workers: Any, timeout: float | None, group_id: int
 ) -> tuple[list, list]:
     """Returns the results and the failures. Each proxy is called twice: for its message, and then with its reply."""
 

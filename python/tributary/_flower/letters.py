@@ -6,7 +6,7 @@ A *body* is a RecordDict as `{name: (kind, {key: value})}`. The kind is "arrays"
 """
 
 import dataclasses
-from typing import Any, Iterator, Optional, Protocol
+from typing import Any, Iterator, Protocol
 
 RUN_ID = 1
 SERVER_ID = 1
@@ -77,7 +77,7 @@ class Terms:
     run: int
     folder: str
     run_config: dict
-    seed: Optional[int]
+    seed: int | None
     states: States
 
 

@@ -1,7 +1,6 @@
 """Passes messages to a ClientApp. Simulations and real sites share this code, so their results are the same."""
 
 import logging
-from typing import Optional
 
 from flwr.app import Context, Message
 from flwr.clientapp import ClientApp
@@ -26,7 +25,7 @@ class Node:
         self._client_app = app.load("clientapp", ClientApp)
 
     def answer(
-        self, head: Head, body: Body, state: Body, node_config: dict, run_config: dict, seed: Optional[int]
+        self, head: Head, body: Body, state: Body, node_config: dict, run_config: dict, seed: int | None
     ) -> tuple[Reply, Body]:
         """Returns the reply to a message, and the node's state after it. `seed` is the study's."""
         node_id = FIRST_NODE + head.node

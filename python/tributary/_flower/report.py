@@ -9,7 +9,7 @@ import copy
 import json
 import numbers
 import pathlib
-from typing import Any, Callable, Mapping, Optional
+from typing import Any, Callable, Mapping
 
 from ..errors import TributaryError
 from .letters import Head, Letter, Reply, records
@@ -62,7 +62,7 @@ class Report:
         if self._open and not self.is_driven:
             self._open["types"] += [[x.head.type, x.head.node] for x in letters]
 
-    def note_replies(self, outcomes: list[tuple[Head, Optional[Reply]]]) -> None:
+    def note_replies(self, outcomes: list[tuple[Head, Reply | None]]) -> None:
         """Takes replies. None stands for one that has timed out."""
         for head, reply in outcomes if self._open else ():
             if head.type in BEFORE_ROUNDS:
@@ -81,7 +81,7 @@ class Report:
             else:
                 self._open["judges"] += outcome == "counted"
 
-    def note_metrics(self, stage: str, metrics: Optional[Mapping]) -> None:
+    def note_metrics(self, stage: str, metrics: Mapping | None) -> None:
         """Takes metrics that the app has computed for the stage "fit", "client" or "central"."""
         if self._open and metrics is not None:
             self._open["given"].setdefault(stage, {}).update(_numbers(metrics))

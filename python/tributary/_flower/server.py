@@ -2,7 +2,7 @@
 
 import contextlib
 import logging
-from typing import Any, Optional
+from typing import Any
 
 from ..errors import TributaryError
 from . import contract
@@ -15,7 +15,7 @@ from .study import ROUNDS_FILE, Study, opened
 log = logging.getLogger("tributary")
 
 
-def run_study(app: App, nodes: Nodes, flags: Any, name: str, sites: Optional[list[str]], seed: Optional[int]) -> None:
+def run_study(app: App, nodes: Nodes, flags: Any, name: str, sites: list[str] | None, seed: int | None) -> None:
     """Starts or resumes the study in `flags.dir`, and prints its digest. `seed` is None if it is to be secret."""
     contract.check_flower()
     run_config = contract.run_config(app.defaults, flags.run_config)

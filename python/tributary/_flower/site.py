@@ -11,7 +11,7 @@ import logging
 import os
 import pathlib
 import time
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 from .._federated import attachments
 from ..errors import Invalid, TributaryError
@@ -46,7 +46,7 @@ class Answers:
     def _path(self, number: int) -> pathlib.Path:
         return self.folder / str(number)
 
-    def find(self, number: int) -> Optional[dict]:
+    def find(self, number: int) -> dict | None:
         """Returns the `hash` of a message and the `reply` to it, if these are stored."""
         stored = files.read(self._path(number)) if number in self._numbers else {}
         return stored if "reply" in stored else None

@@ -6,7 +6,7 @@ import json
 import logging
 import math
 import time
-from typing import Any, Optional
+from typing import Any
 
 from .._base import plain_values
 from .._base.once import WarnOnce
@@ -112,7 +112,7 @@ class Sites:
             replies.update(given_up)
         return replies
 
-    def _why_given_up(self, head: Head, sent: float) -> Optional[Reply]:
+    def _why_given_up(self, head: Head, sent: float) -> Reply | None:
         if time.monotonic() - sent > head.ttl:
             return error_reply(EXPIRED, "the message has expired")
         if time.monotonic() - max(sent, self._heard[head.node]) > GONE_SECONDS:

@@ -11,7 +11,7 @@ import io
 import logging
 import pickle
 import types
-from typing import Any, Callable, Iterable, Optional
+from typing import Any, Callable, Iterable
 
 from flwr.app import ArrayRecord, ConfigRecord, Message, MetricRecord
 from flwr.serverapp.strategy import Strategy
@@ -74,7 +74,7 @@ def _exchange(polling: Callable, grid: Any, messages: Iterable[Message], timeout
     return polling(grid, messages, timeout)
 
 
-def _evaluate(grid: StudyGrid, evaluate_fn: Callable, round: int, arrays: ArrayRecord) -> Optional[MetricRecord]:
+def _evaluate(grid: StudyGrid, evaluate_fn: Callable, round: int, arrays: ArrayRecord) -> MetricRecord | None:
     metrics = evaluate_fn(round, arrays)
     if round and hasattr(metrics, "items"):
         grid.report.note_metrics("central", metrics)
@@ -98,10 +98,10 @@ class _Watched:
     def configure_evaluate(self, round: int, arrays: ArrayRecord, config: ConfigRecord, _: Any) -> Iterable[Message]:
         return self._configure(self._strategy.configure_evaluate, round, arrays, config)
 
-    def aggregate_train(self, round: int, replies: Any) -> tuple[Optional[ArrayRecord], Optional[MetricRecord]]:
+    def aggregate_train(self, round: int, replies: Any) -> tuple[ArrayRecord | None, MetricRecord | None]:
         return self._aggregate("fit", lambda: self._strategy.aggregate_train(round, replies))
 
-    def aggregate_evaluate(self, round: int, replies: Any) -> Optional[MetricRecord]:
+    def aggregate_evaluate(self, round: int, replies: Any) -> MetricRecord | None:
         return self._aggregate("client", lambda: (None, self._strategy.aggregate_evaluate(round, replies)))[1]
 
     def _configure(self, method: Callable, *args: Any) -> Iterable[Message]:
@@ -146,7 +146,7 @@ class _Saved(_Watched):
         log.warning("the study resumes with its saved initial arrays, and the app has others now")
         return self._load(f"initial-{start}")
 
-    def send_and_receive(self, messages: Iterable[Message], *, timeout: Optional[float] = None) -> list[Message]:
+    def send_and_receive(self, messages: Iterable[Message], *, timeout: float | None = None) -> list[Message]:
         sent = self._grid.sent
         replies = self._grid.exchange(messages, timeout, records=not self._grid.is_idle)
         self._has_sent = self._grid.sent > sent
@@ -221,7 +221,7 @@ class _OwnPickler(pickle.Pickler):
         return NotImplemented
 
 
-def _own_state(strategy: Any) -> Optional[bytes]:
+def _own_state(strategy: Any) -> bytes | None:
     """Pickles a strategy, unless it has some of the user's code, whose state and effects are unknown."""
     stream = io.BytesIO()
     pickler = _OwnPickler(stream, 5)

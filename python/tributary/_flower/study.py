@@ -6,7 +6,7 @@ import logging
 import pathlib
 import secrets
 import time
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 from ..errors import Invalid
 from . import files, journal
@@ -52,7 +52,7 @@ class Study:
         self._shown = shown
         self._wanted = wanted
         self._began = time.monotonic()
-        self._more_rounds: Optional[int] = None  # what the run config asks for, until the app has confirmed it
+        self._more_rounds: int | None = None  # what the run config asks for, until the app has confirmed it
         self.record = self._read()
         if self._has_begun():
             self._compare()
@@ -80,7 +80,7 @@ class Study:
             return {}
         except Invalid:
             raise
-        except (OSError, ValueError, LookupError, TypeError):
+        except OSError, ValueError, LookupError, TypeError:
             raise Invalid(f"{file} is damaged: restore it from a copy, or choose another --dir") from None
 
     def _has_begun(self) -> bool:

@@ -3,7 +3,7 @@
 import functools
 import os
 import sys
-from typing import Any, Iterable, Optional
+from typing import Any, Iterable
 
 from .._base.script_files import is_library
 from .contract import missing_names, warn_of_missing
@@ -31,8 +31,8 @@ def is_csv(logger: Any) -> bool:
     return not missing
 
 
-@functools.lru_cache(maxsize=None)
-def _missing_in_writer(writer: Optional[type]) -> list[str]:
+@functools.cache
+def _missing_in_writer(writer: type | None) -> list[str]:
     return missing_names(writer, WRITER)
 
 

@@ -31,7 +31,7 @@ METHODS = (
 )
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def install() -> None:
     """Extends the methods of the frameworks that the script has imported, or will import."""
     for method in METHODS:

@@ -1,6 +1,6 @@
 """Notices when a trainer's hook computes with a gradient, which before the update is that of one rank."""
 
-from typing import Any, Callable, Iterable, Optional
+from typing import Any, Callable, Iterable
 
 import torch
 from torch.overrides import TorchFunctionMode
@@ -16,7 +16,7 @@ class GradientUse(TorchFunctionMode):
         self._gradients = {id(p.grad): p.grad for p in parameters if p.grad is not None}
         self._on_use = on_use
 
-    def __torch_function__(self, func: Callable, types: Any, args: Any = (), kwargs: Optional[dict] = None) -> Any:
+    def __torch_function__(self, func: Callable, types: Any, args: Any = (), kwargs: dict | None = None) -> Any:
         if any(id(x) in self._gradients for _, x in leaves((args, kwargs))):
             self._on_use()
         return func(*args, **(kwargs or {}))

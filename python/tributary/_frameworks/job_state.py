@@ -22,7 +22,7 @@ import contextlib
 import json
 import logging
 import traceback
-from typing import Any, Callable, Iterator, Mapping, NamedTuple, Optional
+from typing import Any, Callable, Iterator, Mapping, NamedTuple
 
 from .._base.findings import Refusals
 from .._base.rank_states import read_heads
@@ -44,10 +44,10 @@ class Pushed(NamedTuple):
     """The values that the job has kept of its last step."""
 
     notes: list[dict]  # by rank; empty for a rank whose notes are gone
-    grad_norm: Optional[float]  # before clipping, if the job clips it
+    grad_norm: float | None  # before clipping, if the job clips it
 
     @property
-    def state(self) -> Optional[dict]:
+    def state(self) -> dict | None:
         """The trainer's state in the notes of rank 0."""
         return self.notes[0].get(KEY) if self.notes else None
 
@@ -62,8 +62,8 @@ class JobState:
         self._due = optimizer._due
         self._connection = connection
         self._loop = None if isinstance(optimizer, Finished) else optimizer._loop
-        self._final: dict[int, tuple[list[str], Optional[float]]] = {}  # the heads of a finished job, by their number
-        self._step: Optional[int] = None  # the step, the lead and the number of pulls at the last `is_stale`
+        self._final: dict[int, tuple[list[str], float | None]] = {}  # the heads of a finished job, by their number
+        self._step: int | None = None  # the step, the lead and the number of pulls at the last `is_stale`
         self._led = False
         self._pulls = 0
 
@@ -97,7 +97,7 @@ class JobState:
         assert self._loop is not None
         self._loop.notes.of_rank()[KEY] = {**state, "step": self._due.step + 1}
 
-    def read(self) -> Optional[dict]:
+    def read(self) -> dict | None:
         """Returns the state before the end of the last step. It is None at step 0, and after a step of 0.8.0."""
         return self._fetch(1).state if self._due.steps_done else None
 
@@ -123,7 +123,7 @@ class JobState:
             notes[0][KEY]["of_hooks"] = fields["of_hooks"]
         return Pushed(notes, fields.get("grad_norm", norm))
 
-    def _heads(self, session: Session, ranks: int) -> tuple[list[str], Optional[float]]:
+    def _heads(self, session: Session, ranks: int) -> tuple[list[str], float | None]:
         if not self._due.ended:
             with contextlib.suppress(Done):
                 return read_heads(session._worker, ranks, step=self._due.step * session.phases)

@@ -6,7 +6,7 @@ import os
 import shutil
 import time
 import weakref
-from typing import Iterator, Optional
+from typing import Iterator
 
 from .._base.watchdog import say_waiting
 from .._evaluation.board import end_child
@@ -36,7 +36,7 @@ class Mirror:
         self.is_denied = False
         self._folder = os.path.join(os.path.abspath(folder), submission)
         self._note: dict = {}
-        self._worker: Optional[Worker] = None
+        self._worker: Worker | None = None
         for other in glob.glob(os.path.join(glob.escape(os.path.dirname(self._folder)), "*")):
             if other != self._folder:  # It belongs to an earlier job of this name.
                 shutil.rmtree(other, ignore_errors=True)
@@ -61,7 +61,7 @@ class Mirror:
         """
         self._ask("keep", name=name, step=step, path=os.path.realpath(path), everywhere=everywhere)
 
-    def fetch(self, name: str, step: int, waits: bool = False, or_later: bool = False) -> Optional[str]:
+    def fetch(self, name: str, step: int, waits: bool = False, or_later: bool = False) -> str | None:
         """Returns the path at which this disk has an entry for reading, or None if no process has it."""
         found = self._ask("fetch", name=name, step=step, or_later=or_later, patience=PATIENCE * waits)
         return found.get("path") or None

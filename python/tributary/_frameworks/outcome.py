@@ -1,7 +1,6 @@
 """Lets the processes of a job wait until the leader has ended the training, and gives them its result."""
 
 import time
-from typing import Optional
 
 from .._base.watchdog import say_waiting
 from .._launch import machines
@@ -24,13 +23,13 @@ class Outcome:
         is_shared: Whether this process has found that a leader uses the same folder.
     """
 
-    def __init__(self, path: str, training: list, mirror: Optional[Mirror] = None) -> None:
+    def __init__(self, path: str, training: list, mirror: Mirror | None = None) -> None:
         """`training` tells this training from others that have used the path."""
         self._path = path
         self._file = LeadFile(path)
         self._mirror = mirror
         self._training = training
-        self.result: Optional[dict] = None
+        self.result: dict | None = None
         self.is_shared = False
 
     def hold(self, keeps_result: bool) -> None:
@@ -55,7 +54,7 @@ class Outcome:
         self._file.release()
         self._tell(None)
 
-    def _tell(self, leads: Optional[bool]) -> None:
+    def _tell(self, leads: bool | None) -> None:
         if self._mirror is not None:
             self._mirror.tell(leads=leads)
 

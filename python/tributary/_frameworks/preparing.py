@@ -19,7 +19,7 @@ _PREPARERS = {
 }
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def install() -> None:
     """Extends the frameworks that the script has imported, or will import."""
     counts.watch_frameworks()

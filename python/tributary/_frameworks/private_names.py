@@ -85,7 +85,7 @@ SINCE = {
 }
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def install() -> None:
     """Checks the modules that the script has imported, or will import."""
     for name in USES:

@@ -2,7 +2,7 @@
 
 import signal
 import threading
-from typing import Callable, Optional
+from typing import Callable
 
 
 class DeferredSignal:
@@ -14,7 +14,7 @@ class DeferredSignal:
 
     def __init__(self, number: int) -> None:
         self._number = number
-        self._handler: Optional[Callable] = None
+        self._handler: Callable | None = None
         self._pending = False
 
     def __enter__(self) -> "DeferredSignal":
@@ -33,7 +33,7 @@ class DeferredSignal:
             self._pending = False
             self._handler(self._number, None)
 
-    def __exit__(self, error: Optional[type], *_: object) -> None:
+    def __exit__(self, error: type | None, *_: object) -> None:
         if signal.getsignal(self._number) == self._note:
             signal.signal(self._number, self._handler)
         if error is None:

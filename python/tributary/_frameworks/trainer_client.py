@@ -7,7 +7,7 @@ so a simulation, a site and a restarted site train alike.
 import contextlib
 import numbers
 import warnings
-from typing import Any, Iterator, Optional, Sequence
+from typing import Any, Iterator, Sequence
 
 import torch
 
@@ -23,7 +23,7 @@ class TrainerClient(TorchClient):
 
     _has_own_rate = True
 
-    def __init__(self, model: torch.nn.Module, evaluates: bool, steps: Optional[int], keep_optimizer: bool) -> None:
+    def __init__(self, model: torch.nn.Module, evaluates: bool, steps: int | None, keep_optimizer: bool) -> None:
         if steps is not None and (isinstance(steps, bool) or not isinstance(steps, numbers.Integral) or steps < 1):
             raise Invalid(f"steps={steps!r:.40}: want the number of optimizer steps in a round, 1 or more")
         # Bound methods would make a reference cycle, which keeps the model of each simulated call in memory.

@@ -12,7 +12,7 @@ import os
 import pathlib
 import sys
 import time
-from typing import Iterator, NamedTuple, Optional
+from typing import Iterator, NamedTuple
 
 from .._base import launchers
 
@@ -69,7 +69,7 @@ def note_leader(submission: str, steps: int, ranks: int) -> None:
         _record_at_exit()
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _record_at_exit() -> None:
     atexit.register(lambda: _record([] if hasattr(sys, "last_type") else list(_led)))
 
@@ -100,7 +100,7 @@ def _record(keys: list[tuple[int, str, int]]) -> None:
             file.write("".join(lines))
 
 
-def completion_of(submission: str, steps: int) -> Optional[Completion]:
+def completion_of(submission: str, steps: int) -> Completion | None:
     """Returns the first record of a job with that length."""
     with contextlib.suppress(OSError, ValueError, TypeError):
         for line in _path().read_text().splitlines():

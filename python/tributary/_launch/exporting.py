@@ -6,7 +6,7 @@ import logging
 import os
 import shutil
 import subprocess
-from typing import IO, Iterator, Optional, Union
+from typing import IO, Iterator
 
 from .._base.arguments import job_name
 from .._base.findings import Allow, Refusals
@@ -20,15 +20,15 @@ log = logging.getLogger("tributary")
 
 
 def export(
-    file: Union[str, os.PathLike],
-    job: Optional[str] = None,
+    file: str | os.PathLike,
+    job: str | None = None,
     *,
-    nats: Optional[str] = None,
-    join: Optional[str] = None,
-    token: Optional[str] = None,
-    creds: Optional[str] = None,
-    ca: Optional[str] = None,
-    since: Optional[int] = None,
+    nats: str | None = None,
+    join: str | None = None,
+    token: str | None = None,
+    creds: str | None = None,
+    ca: str | None = None,
+    since: int | None = None,
     state: bool = False,
     overwrite: bool = False,
     allow: Allow = None,
@@ -97,12 +97,12 @@ def _received(stream: IO[bytes]) -> Iterator[str]:
         yield path
 
 
-def _command(out: str, job: Optional[str], connection: dict, refuse: Refusals) -> list[str]:
+def _command(out: str, job: str | None, connection: dict, refuse: Refusals) -> list[str]:
     allowed = [f"--allow={name}" for name in FINDINGS if refuse.allows(name)]
     return ["tributary", "model", *flags(out=out, **connection), job_name(job), "--json", *allowed]
 
 
-def _report(job: Optional[str], code: int, messages: str) -> None:
+def _report(job: str | None, code: int, messages: str) -> None:
     """Raises the command's error, or logs its warnings."""
     if code:
         said = messages.strip().rpartition("\n")[2].removeprefix("tributary: ")

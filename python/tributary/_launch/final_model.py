@@ -16,7 +16,7 @@ def final_notes(job: str, connection: dict) -> dict:
         with connected(connection) as worker:
             heads, _ = read_heads(worker, 1, name=job)
         state = json.loads(heads[0].rpartition("\n")[2])  # An optimizer in the workers has a line before them.
-    except (TributaryError, ValueError):
+    except TributaryError, ValueError:
         return {}
     return state.get("notes") or {} if isinstance(state, dict) and "tributary.common" in state else {}
 

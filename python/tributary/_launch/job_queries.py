@@ -1,7 +1,7 @@
 """Asks about a job, and stops it, without joining it."""
 
 import contextlib
-from typing import Iterator, NamedTuple, Optional
+from typing import Iterator, NamedTuple
 
 from ..errors import TributaryError
 from .._worker import Worker, flags
@@ -21,7 +21,7 @@ class Description(NamedTuple):
     launch_ranks: int = 0  # the ranks that `epoch_steps` assumed in its first script, if they are known
     workers: int = 0  # the workers that it waited for at its start
     led_by: tuple[str, ...] = ()  # the launch and the task that led its last step, if they are known
-    seed: Optional[int] = None  # of the script that created it; None in a job of 0.10.0 or earlier
+    seed: int | None = None  # of the script that created it; None in a job of 0.10.0 or earlier
 
 
 def connection_of(options: dict) -> dict:
@@ -29,7 +29,7 @@ def connection_of(options: dict) -> dict:
     return {name: options[name] for name in CONNECTION if name in options}
 
 
-def describe(job: str, connection: dict) -> Optional[Description]:
+def describe(job: str, connection: dict) -> Description | None:
     """Returns the size of a job, or None if there is no such job."""
     answer = _ask("describe", job, connection)
     if "steps" not in answer:

@@ -4,7 +4,7 @@ import logging
 import os
 import threading
 import weakref
-from typing import Any, Optional
+from typing import Any
 
 from .._base import run_folder
 from .._base.arguments import job_name
@@ -45,14 +45,14 @@ def say_resumed(job: str, step: int, steps: int) -> None:
 
 
 def delete(
-    job: Optional[str] = None,
+    job: str | None = None,
     *,
     force: bool = False,
-    nats: Optional[str] = None,
-    join: Optional[str] = None,
-    token: Optional[str] = None,
-    creds: Optional[str] = None,
-    ca: Optional[str] = None,
+    nats: str | None = None,
+    join: str | None = None,
+    token: str | None = None,
+    creds: str | None = None,
+    ca: str | None = None,
 ) -> bool:
     """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
 

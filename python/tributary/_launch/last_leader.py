@@ -14,7 +14,6 @@ import os
 import sys
 import tempfile
 import zlib
-from typing import Optional
 
 from .._base import launchers
 from .._base.once import WarnOnce
@@ -59,7 +58,7 @@ def _write_mark(path: str, pid: int) -> None:
 class LastLead:
     """Decides whether this process leads a job after its last step, and tells the other processes and the launcher."""
 
-    def __init__(self, job: str, connection: Optional[dict] = None, known: Optional[Description] = None) -> None:
+    def __init__(self, job: str, connection: dict | None = None, known: Description | None = None) -> None:
         """`known` describes the job, if the caller has read that."""
         self._known = known
         self._job = job
@@ -74,7 +73,7 @@ class LastLead:
         """Whether this process was started for that reason."""
         return unsaved_job() == self._job
 
-    def take(self, folder: Optional[str] = None) -> bool:
+    def take(self, folder: str | None = None) -> bool:
         """Takes the lead of a job that had finished before this process came, and reports whether it did.
 
         With an output folder, any process may lead, but only one for each folder. Otherwise only the first may.
@@ -89,7 +88,7 @@ class LastLead:
             self._announce()
         return leads
 
-    def keep(self, folder: Optional[str] = None, finished: bool = True) -> None:
+    def keep(self, folder: str | None = None, finished: bool = True) -> None:
         """Keeps the lead for the process that has led the last step before the job finished or was stopped."""
         if folder is None:
             keep_lead(self._job, self._connection)

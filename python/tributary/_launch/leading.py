@@ -10,7 +10,7 @@ import tempfile
 import time
 import weakref
 import zlib
-from typing import Iterator, NamedTuple, Optional
+from typing import Iterator, NamedTuple
 
 from .._base import launchers
 from .._base.watchdog import say_waiting
@@ -38,7 +38,7 @@ class LeadFile:
         self._path = os.path.abspath(path)
         self._temporary = temporary
         self._mode = mode
-        self._fd: Optional[int] = None
+        self._fd: int | None = None
 
     @property
     def is_open(self) -> bool:

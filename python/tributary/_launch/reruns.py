@@ -2,13 +2,13 @@
 
 import json
 import os
-from typing import Callable, Optional
+from typing import Callable
 
 from .._base import run_folder
 from ..errors import Invalid
 
 
-def _completed(job: str) -> Optional[dict]:
+def _completed(job: str) -> dict | None:
     return json.loads(os.environ.get("TRIBUTARY_RUN_COMPLETED") or "{}").get(job)
 
 

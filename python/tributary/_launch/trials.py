@@ -1,9 +1,9 @@
 """Reports the result of a trial to `tributary tune`."""
 
-from typing import Optional, SupportsFloat
+from typing import SupportsFloat
 
 
-def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
+def report(score: SupportsFloat | None = None, **measures: SupportsFloat) -> None:
     """Reports a trial's result to the hyper-parameter search `tributary tune`.
 
     If you report a metric several times, the last value counts. Without this call, `tributary tune` looks for a result

@@ -16,7 +16,7 @@ import threading
 import time
 import traceback
 import weakref
-from typing import Callable, Iterator, Optional
+from typing import Callable, Iterator
 
 from .._base.once import WarnOnce
 from .._base.watchdog import say_waiting
@@ -113,7 +113,7 @@ def _enter(file: LockFile, gate: tuple, block: tuple, what: str) -> bool:
         waiting.pause()
 
 
-def _identify_block(step: Optional[int]) -> tuple:
+def _identify_block(step: int | None) -> tuple:
     """Returns a value that is equal in processes that have come to the same point of the same command."""
     lines = [(frame.f_code.co_name, line) for frame, line in traceback.walk_stack(sys._getframe())]
     place = (*sys.argv, *lines, step)
@@ -136,12 +136,12 @@ class _FileOfBlocks:
 
     def __init__(self, local: bool) -> None:
         self._local = local
-        self._file: Optional[LockFile] = None
+        self._file: LockFile | None = None
         self._lock = threading.Lock()
         self._blocks = 0
 
     @contextlib.contextmanager
-    def used(self) -> Iterator[Optional[LockFile]]:
+    def used(self) -> Iterator[LockFile | None]:
         with self._lock:
             if not self._blocks and not (self._file and self._file.rejoin()):
                 self._file = _open("local-first" if self._local else "first", self._local)
@@ -157,17 +157,17 @@ class _FileOfBlocks:
                         self._file.leave()
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _file_of_blocks(local: bool, pid: int) -> _FileOfBlocks:
     return _FileOfBlocks(local)
 
 
-@functools.lru_cache(maxsize=None)
-def _lasting_file(local: bool, pid: int) -> Optional[LockFile]:
+@functools.cache
+def _lasting_file(local: bool, pid: int) -> LockFile | None:
     return _open("local-finished" if local else "finished", local)
 
 
-def _open(name: str, local: bool) -> Optional[LockFile]:
+def _open(name: str, local: bool) -> LockFile | None:
     """Opens a file in the folder of the script's start, which machines may share, or else one of this machine."""
     name = f".tributary-{os.getuid()}-{name}.lock"
     if not local:

@@ -6,7 +6,7 @@ tensors to this module, and that otherwise acts as torch's own attribute.
 
 import functools
 import weakref
-from typing import Any, Mapping, Optional
+from typing import Any, Mapping
 
 import torch
 
@@ -35,7 +35,7 @@ class Aliases:
         _watchers.update(dict.fromkeys(self._indexes, self))
         _intercept()
 
-    def note(self, p: torch.Tensor, alias: Optional[torch.Tensor]) -> None:
+    def note(self, p: torch.Tensor, alias: torch.Tensor | None) -> None:
         """Takes note of a read of `.data`, or with None of an assignment."""
         i = self._indexes[id(p)]
         aliases = self._aliases.setdefault(i, [])
@@ -67,7 +67,7 @@ class Aliases:
         self._aliases = {}
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _intercept() -> None:
     own: Any = torch.Tensor.data
 

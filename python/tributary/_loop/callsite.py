@@ -8,7 +8,6 @@ import functools
 import sys
 import threading
 import types
-from typing import Optional
 
 import torch
 
@@ -24,7 +23,7 @@ CALLS = ("CALL", "CALL_KW")
 
 def step_follows(optimizer: torch.optim.Optimizer, thread: int) -> bool:
     """Reports whether the statement after the thread's running backward() is `step()` or `step(loss=…)`."""
-    frame: Optional[types.FrameType] = (
+    frame: types.FrameType | None = (
         sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
     )
     while frame is not None and frame.f_code is not getattr(torch.Tensor.backward, "__code__", None):

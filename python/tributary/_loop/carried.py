@@ -9,7 +9,7 @@ import collections
 import enum
 import math
 import re
-from typing import Iterable, Iterator, NamedTuple, Optional, Sequence
+from typing import Iterable, Iterator, NamedTuple, Sequence
 
 from .._base.syntax import FUNCTIONS, Function, assignments, calls_in, key_of, keys_in, own_nodes, word_of
 
@@ -94,7 +94,7 @@ class Carried:
         declared = (x for x in own_nodes(function) if isinstance(x, (ast.Global, ast.Nonlocal)))
         self._add(function.body, function.name, file, {name for x in declared for name in x.names})
 
-    def _add(self, block: Sequence[ast.stmt], function: str, file: str, variables: Optional[set[str]]) -> None:
+    def _add(self, block: Sequence[ast.stmt], function: str, file: str, variables: set[str] | None) -> None:
         for target, value, tests, beside in _writes_in(block, (), in_for=False):
             if variables is None or not isinstance(target, ast.Name) or target.id in variables:
                 self.writes[key_of(target)].append(Write(target, value, tests, beside, function, file))
@@ -130,7 +130,7 @@ class Carried:
         repeated = self.repeated()
         return {key: role for key, role in roles.items() if role is not None and key not in repeated}
 
-    def _role(self, key: str, writes: list[Write]) -> Optional[Role]:
+    def _role(self, key: str, writes: list[Write]) -> Role | None:
         anew = [w for w in writes if not (w.updates or w.tests or w.function)]
         if anew:  # The last epoch's score is carried, and a sum that begins in each epoch is not.
             is_previous = key in self._by_size and not any(w.updates or _is_constant(w.value) for w in writes)

@@ -12,7 +12,7 @@ import math
 import threading
 import types
 import weakref
-from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterable, Iterator, Sequence
 
 import torch
 
@@ -49,7 +49,7 @@ def on_the_mean() -> Iterator[None]:
         _thread.has_mean = False
 
 
-def repeat(calls: Iterable[Call], tensors: Sequence[torch.Tensor]) -> Optional[float]:
+def repeat(calls: Iterable[Call], tensors: Sequence[torch.Tensor]) -> float | None:
     """Makes the calls on the job's tensors within `on_the_mean`. Returns the first norm over all of them, if any."""
     norms = []
     for call in calls:
@@ -171,7 +171,7 @@ def _forward(*args: Any, _tributary_target: Callable, **options: Any) -> Any:
     return _tributary_target(*args, **options)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _intercept() -> None:
     """Replaces the code of torch's functions, because scripts and frameworks may have imported them by name."""
     utils = torch.nn.utils

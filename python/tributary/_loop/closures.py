@@ -5,7 +5,7 @@ The worker process knows the rule. It asks for one derivative after the other, a
 
 import contextlib
 import functools
-from typing import AbstractSet, Any, Callable, ContextManager, Optional, Sequence, SupportsFloat
+from typing import AbstractSet, Any, Callable, ContextManager, Sequence, SupportsFloat
 
 import torch
 
@@ -20,7 +20,7 @@ from .._core.site import Alone
 from .member import Member
 from .tensors import ModelTensors
 
-Gradients = Sequence[Optional[torch.Tensor]]  # one for each trained parameter; None if it is unused
+Gradients = Sequence[torch.Tensor | None]  # one for each trained parameter; None if it is unused
 
 FROM_GRAPH = {"hvp", "grad_kd", "hess_grad"}  # the queries that are answered from the graph of the first forward pass
 
@@ -40,16 +40,16 @@ class FullPass:
     def __init__(self, weights: Sequence[float]) -> None:
         self._weights = weights
         self.batches = 0
-        self.loss: Optional[torch.Tensor] = None  # stays None if the closure returns no loss
+        self.loss: torch.Tensor | None = None  # stays None if the closure returns no loss
         self._total = 0.0
-        self.gradients: list[Optional[torch.Tensor]] = []
+        self.gradients: list[torch.Tensor | None] = []
 
     @property
     def complete(self) -> bool:
         """Whether all batches were added."""
         return self.batches == len(self._weights)
 
-    def add(self, loss: Optional[SupportsFloat], gradients: Gradients) -> None:
+    def add(self, loss: SupportsFloat | None, gradients: Gradients) -> None:
         """Adds the next batch."""
         weight = self._weights[self.batches]
         self.batches += 1
@@ -67,11 +67,9 @@ class _KeepGraph(torch.overrides.TorchFunctionMode):
 
     def __init__(self) -> None:
         super().__init__()
-        self.roots: list[tuple[torch.Tensor, Optional[torch.Tensor]]] = []
+        self.roots: list[tuple[torch.Tensor, torch.Tensor | None]] = []
 
-    def __torch_function__(
-        self, func: Callable, types: object, args: Sequence = (), kwargs: Optional[dict] = None
-    ) -> Any:
+    def __torch_function__(self, func: Callable, types: object, args: Sequence = (), kwargs: dict | None = None) -> Any:
         kwargs = kwargs or {}
         if func is torch.Tensor.backward:
             kwargs = {**kwargs, "retain_graph": True}
@@ -102,8 +100,8 @@ class Closure:
         tensors: ModelTensors,
         generators: Sequence[torch.Generator],
         function: Callable[[], Any],
-        full: Optional[Callable[[], Any]],
-        full_pass: Optional[FullPass],
+        full: Callable[[], Any] | None,
+        full_pass: FullPass | None,
     ) -> None:
         """The gradient over all examples comes from the closure `full`, or else from the loader's `full_pass`."""
         self._member = member
@@ -118,10 +116,10 @@ class Closure:
 
     def _forget(self) -> None:
         """Frees the graph of the last forward pass."""
-        self._roots: list[tuple[torch.Tensor, Optional[torch.Tensor]]] = []
+        self._roots: list[tuple[torch.Tensor, torch.Tensor | None]] = []
         self._second: Any = None  # the second value that the closure returned
         self._outputs: list[Any] = []  # of the model
-        self._slopes: Optional[Gradients] = None  # the gradients with a graph of their own
+        self._slopes: Gradients | None = None  # the gradients with a graph of their own
 
     def __call__(self) -> Any:
         """Runs the closure for an optimizer that needs only its value."""
@@ -153,7 +151,7 @@ class Closure:
         self.unused = [i for i, t in enumerate(tensors.all) if tensors.trained[i] and id(t) not in used]
         return losses[0]
 
-    def _next_query(self, rank: Optional[int] = None) -> Optional[dict]:
+    def _next_query(self, rank: int | None = None) -> dict | None:
         return self._member.ask(lambda session: session._query(rank))
 
     def _moved_if(self, moved: bool, fetch: Callable[[], Views]) -> ContextManager[None]:
@@ -214,9 +212,7 @@ class Closure:
                 "end the closure with return task_loss, distillation_loss"
             )
 
-    def _differentiate(
-        self, roots: Sequence[tuple[Any, Optional[torch.Tensor]]], create_graph: bool = False
-    ) -> Gradients:
+    def _differentiate(self, roots: Sequence[tuple[Any, torch.Tensor | None]], create_graph: bool = False) -> Gradients:
         """Returns the gradients of some tensors, each with its weights, without touching the parameters' grad."""
         roots = [(y, weights) for y, weights in roots if getattr(y, "requires_grad", False)]
         trained = [p for p in self._parameters if p.requires_grad]

@@ -1,7 +1,7 @@
 """The work that a job expects from this process next."""
 
 import dataclasses
-from typing import NamedTuple, Optional, SupportsFloat
+from typing import NamedTuple, SupportsFloat
 
 from ..errors import Done
 
@@ -40,19 +40,19 @@ class Due:
     pulls: int = 0  # the number of assignments so far
     left: list[int] = dataclasses.field(default_factory=list)  # the ranks that have yet to be pushed
     turn: int = 0  # increases whenever another unit is due
-    begun: Optional[int] = None  # the last turn that `Loop.begin` has prepared
-    stop_at: Optional[int] = None  # the step at which the script has called stop()
-    end: Optional[Done] = None  # the reason why nothing is due any more
+    begun: int | None = None  # the last turn that `Loop.begin` has prepared
+    stop_at: int | None = None  # the step at which the script has called stop()
+    end: Done | None = None  # the reason why nothing is due any more
     closed: bool = False  # whether this process has left the job
-    unled: Optional[int] = None  # the first step of an epoch, if this process did not end the previous one as leader
+    unled: int | None = None  # the first step of an epoch, if this process did not end the previous one as leader
     turns_back: bool = False  # whether the loop is leaving that epoch only because of `owes_epoch_end`
 
     # The present unit.
     examples: float = 1  # its weight, as far as that is known before step()
-    loss: Optional[SupportsFloat] = None  # the loss that the script has passed to record()
+    loss: SupportsFloat | None = None  # the loss that the script has passed to record()
     rehearses: bool = False  # whether step() drops it, so that only the loop's code after step() has an effect
     watches: bool = False  # whether this rehearsal only shows how the loop steps its schedulers
-    postponed: Optional[tuple[int, int, list[int]]] = None  # the real step, version and ranks left during a replay
+    postponed: tuple[int, int, list[int]] | None = None  # the real step, version and ranks left during a replay
 
     @property
     def replays(self) -> bool:

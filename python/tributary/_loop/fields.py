@@ -2,7 +2,7 @@
 
 import collections
 import dataclasses
-from typing import Any, Iterator, Mapping, MutableMapping, Optional
+from typing import Any, Iterator, Mapping, MutableMapping
 
 import numpy as np
 import torch
@@ -40,14 +40,14 @@ class Held:
 
     path: tuple
     tensor: torch.Tensor
-    owner: Optional[torch.Tensor] = None  # the tensor of a module, or of another part, that this one only points to
+    owner: torch.Tensor | None = None  # the tensor of a module, or of another part, that this one only points to
 
-    def find(self, values: Any) -> Optional[torch.Tensor]:
+    def find(self, values: Any) -> torch.Tensor | None:
         """Returns the tensor that is at this place now, or None if there is no such tensor."""
         try:
             for key in self.path:
                 values = values.get(key) if isinstance(values, Mapping) else values[key]
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             return None
         if not isinstance(values, torch.Tensor) or values.shape != self.tensor.shape:
             return None
@@ -96,7 +96,7 @@ class Fields:
 
     # The tensors that the job has.
 
-    def follow(self, values: Optional[Mapping] = None) -> None:
+    def follow(self, values: Mapping | None = None) -> None:
         """Finds the tensors that have replaced held ones."""
         for h, now in self._replaced(self.read() if values is None else values):
             h.tensor = now if h.owner is not None or self._may_overwrite(now) else now.detach().clone()
@@ -186,8 +186,9 @@ class Fields:
             return old
         if isinstance(old, dict):
             new = {key: self._filled((*path, key), old.get(key), inner) for key, inner in new.items()}
-        old.clear()
-        (old.update if isinstance(old, (dict, set)) else old.extend)(new)
+        container: Any = old
+        container.clear()
+        (old.update if isinstance(old, (dict, set)) else container.extend)(new)
         return old
 
 
@@ -239,7 +240,7 @@ class LargeState(Fields):
     def _note_containers(self, path: tuple, value: object) -> None:
         """Keeps nothing, because `load_state_dict` decides what is replaced."""
 
-    def follow(self, values: Optional[Mapping] = None) -> None:
+    def follow(self, values: Mapping | None = None) -> None:
         self._of_model = set()
         super().follow(values)
 

@@ -1,7 +1,7 @@
 """Takes a script's own DataLoader apart into the arguments of `Optimizer.epochs` and `Optimizer.loader`."""
 
 import copy
-from typing import Any, NamedTuple, Optional
+from typing import Any, NamedTuple
 
 from torch.utils import data
 
@@ -25,15 +25,15 @@ class Source(NamedTuple):
 
     dataset: Any
     size: int  # of a batch; with a `sampler` it may be an estimate
-    seed: Optional[int]
+    seed: int | None
     options: dict  # those of a DataLoader that do not choose examples
     shuffle: bool = True
     drop_last: bool = False
     sampler: Any = None  # the batch sampler, if the script chooses the examples itself
-    loader: Optional[data.DataLoader] = None
+    loader: data.DataLoader | None = None
 
 
-def source_of(given: Any, batch_size: Optional[int], seed: Optional[int], options: dict) -> Source:
+def source_of(given: Any, batch_size: int | None, seed: int | None, options: dict) -> Source:
     """Returns the source for a data set or a DataLoader, and the other arguments of the call that takes it."""
     if batch_size is None or isinstance(
         given, data.DataLoader
@@ -67,7 +67,7 @@ def _acts_as(sampler: Any, cls: Any) -> bool:
     return isinstance(sampler, cls) and all(getattr(type(sampler), m) is vars(cls)[m] for m in ("__iter__", "__len__"))
 
 
-def _shuffles(sampler: Any, examples: int) -> Optional[bool]:
+def _shuffles(sampler: Any, examples: int) -> bool | None:
     """Reports whether a sampler of torch that yields each example once shuffles them. Returns None for any other."""
     if len(sampler) != examples:
         return None

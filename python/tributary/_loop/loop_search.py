@@ -5,7 +5,7 @@ import collections
 import inspect
 import linecache
 import types
-from typing import Any, Collection, Iterator, NamedTuple, Optional
+from typing import Any, Collection, Iterator, NamedTuple
 
 import torch
 
@@ -66,7 +66,7 @@ class LoopSearch:
         self.carried = Carried()
         self.passed: list[Found] = []
         self.has_plateau = False
-        self.loop: Optional[Loop] = None
+        self.loop: Loop | None = None
         self._frames = frames
         self._taken = taken
         self._reach = Reach()
@@ -196,7 +196,7 @@ class LoopSearch:
         self._queue.append((label, type(x)))
 
 
-def _training_loop(tree: ast.AST, line: int) -> Optional[Loop]:
+def _training_loop(tree: ast.AST, line: int) -> Loop | None:
     """Returns the loop for which a line asks for a batch. With next(), it may do so before that loop."""
     loop = loop_at(tree, line)
     if loop is not None and not calls_in([loop.iter]) & _PARTIAL:
@@ -218,7 +218,7 @@ def _is_kept_otherwise(kind: type) -> bool:
 def _passed_to(function: Any) -> Iterator[str]:
     """Yields the numbers that a function carries through its loop over an argument, and does not begin anew."""
     arguments = {x.arg for x in ast.walk(function.args) if isinstance(x, ast.arg)}
-    loop: Optional[ast.For] = None
+    loop: ast.For | None = None
     for x in own_nodes(function):
         if isinstance(x, ast.For) and loop is None and keys_in(x.iter) & arguments:
             loop = x if calls_in([x]) & {"step", "backward", *arguments} else None

@@ -2,7 +2,7 @@
 
 import ast
 import re
-from typing import Container, Iterator, NamedTuple, Optional
+from typing import Container, Iterator, NamedTuple
 
 from .._base.script_files import shown
 from .._base.syntax import assignments, calls_in, key_of, keys_in, own_nodes, word_of
@@ -106,7 +106,7 @@ class Losses:
         reads = [x for x in self._nodes if key_of(x) == w.key and isinstance(getattr(x, "ctx"), ast.Load)]
         return not reads or w.key in self._carried.read_later or any(x not in inside for x in reads)
 
-    def carried_state(self) -> Optional[str]:
+    def carried_state(self) -> str | None:
         """Names a state that a model passes from the batch of one step to that of the next, as an RNN does."""
         loops = [x for x in self._nodes if isinstance(x, (ast.For, ast.While)) and "step" in calls_in(x.body)]
         for loop in loops:
@@ -122,7 +122,7 @@ class Losses:
         return None
 
 
-def steering_number(carried: Carried, keys: Container[str]) -> Optional[str]:
+def steering_number(carried: Carried, keys: Container[str]) -> str | None:
     """Names one of some numbers that decides on a saved file, on a learning rate or on the loss."""
     losses = {"[lr]"}
     for x in carried.nodes:
@@ -151,7 +151,7 @@ def _passes_through(w: Write) -> bool:
     return has_several and isinstance(w.value, ast.Call) and w.updates
 
 
-def _awaited(counter: str, test: ast.expr) -> Optional[ast.expr]:
+def _awaited(counter: str, test: ast.expr) -> ast.expr | None:
     """Returns the one value of a counter for which a test can hold, if there is one."""
     if isinstance(test, ast.BoolOp):
         values = (_awaited(counter, value) for value in test.values if isinstance(test.op, ast.And))

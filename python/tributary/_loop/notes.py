@@ -1,6 +1,6 @@
 """Stores the state of loaders and schedulers with each rank, so that any process can continue the rank."""
 
-from typing import Callable, Iterable, Optional
+from typing import Callable, Iterable
 
 from .._core.ranks import Common, load
 from .member import Member
@@ -20,7 +20,7 @@ class Notes:
         self.common = Common(dict(untrained))
         self.program: dict[str, str] = {}  # describes the data and the frozen weights for the rank's next process
         self._earlier: dict[int, dict[str, str]] = {}  # by rank, that of its previous process
-        self.place: Optional[Callable[[int], object]] = None  # returns a rank's place in a stream of data
+        self.place: Callable[[int], object] | None = None  # returns a rank's place in a stream of data
         self._of: dict[int, dict] = {}
         self._unread: set[int] = set()
         # For each rank, this has the step at which the job was extended, and the orders before it.
@@ -81,7 +81,7 @@ class Notes:
             orders[data].pop("open", None)
         return orders[data]
 
-    def pack(self) -> Optional[bytes]:
+    def pack(self) -> bytes | None:
         """Returns the state that the due rank's push carries."""
         rank = self._due.rank
         notes = self._of.get(rank)
@@ -90,7 +90,7 @@ class Notes:
         return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, notes)
 
 
-def notes_in(data: Optional[bytes]) -> Optional[dict]:
+def notes_in(data: bytes | None) -> dict | None:
     """Returns the notes in a rank's state, if it has any."""
     state = load(data) if data else None
     return state.get("notes") if isinstance(state, dict) and "tributary.common" in state else None

@@ -2,7 +2,7 @@
 
 import threading
 import weakref
-from typing import Any, Iterable, Optional
+from typing import Any, Iterable
 
 import torch
 
@@ -18,7 +18,7 @@ class OutsideGenerators(threading.local):
     """
 
     def __init__(self) -> None:
-        self._states: Optional[States] = None
+        self._states: States | None = None
         self._given: set = set()
         self._jobs: list[weakref.ref] = []  # that share the loop
 

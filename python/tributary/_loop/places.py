@@ -4,7 +4,7 @@ import sys
 import threading
 import types
 import weakref
-from typing import Any, Callable, Optional, Protocol
+from typing import Any, Callable, Protocol
 
 import numpy as np
 import torch
@@ -36,13 +36,13 @@ class Frames:
 
     def __init__(self) -> None:
         self._thread = threading.get_ident()
-        self._read: Optional[dict[int, dict]] = None  # by the id of a function's code
+        self._read: dict[int, dict] | None = None  # by the id of a function's code
 
     def follow_thread(self) -> None:
         """Makes the calling thread the loop's."""
         self._thread = threading.get_ident()
 
-    def of(self, code: types.CodeType) -> Optional[types.FrameType]:
+    def of(self, code: types.CodeType) -> types.FrameType | None:
         """Returns the innermost frame of a function, if it is running."""
         frame: Any = (
             sys._getframe(1) if threading.get_ident() == self._thread else sys._current_frames().get(self._thread)

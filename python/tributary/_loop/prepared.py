@@ -1,6 +1,6 @@
 """Refuses optimizers and loaders that Accelerate or Lightning Fabric have prepared, and names the order that works."""
 
-from typing import Iterable, NamedTuple, Optional
+from typing import Iterable, NamedTuple
 
 from ..errors import Invalid
 
@@ -26,7 +26,7 @@ _WRAPPERS = {
 }
 
 
-def _prepared_by(given: object) -> Optional[Framework]:
+def _prepared_by(given: object) -> Framework | None:
     return next((_WRAPPERS[cls.__name__] for cls in type(given).__mro__ if cls.__name__ in _WRAPPERS), None)
 
 

@@ -1,7 +1,7 @@
 """Takes the factor of a GradScaler out of the gradients."""
 
 import inspect
-from typing import TYPE_CHECKING, Callable, Optional
+from typing import TYPE_CHECKING, Callable
 
 import torch
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def overflowed(
-    optimizer: torch.optim.Optimizer, gradients: Callable[[], list[torch.Tensor]], scaler: Optional["GradScaler"]
+    optimizer: torch.optim.Optimizer, gradients: Callable[[], list[torch.Tensor]], scaler: "GradScaler" | None
 ) -> bool:
     """Unscales the optimizer's gradients, and reports whether they overflowed."""
     if scaler is None:  # torch 2 says it in attributes
@@ -33,7 +33,7 @@ def overflowed(
     return not all(to_host([torch.isfinite(grad).all().view(1) for grad in gradients()]))
 
 
-def calling_scaler() -> Optional["GradScaler"]:
+def calling_scaler() -> "GradScaler" | None:
     """Returns the enabled GradScaler whose step() is running in this thread, or None."""
     frame = inspect.currentframe()
     while frame is not None:
@@ -55,7 +55,7 @@ def writes_of_unscaling(device: torch.device) -> int:
     return grad._version
 
 
-def refuse_closure(optimizer: torch.optim.Optimizer, scaler: Optional["GradScaler"], needs_closure: bool) -> None:
+def refuse_closure(optimizer: torch.optim.Optimizer, scaler: "GradScaler" | None, needs_closure: bool) -> None:
     """Refuses scaler.step(optimizer, closure) wherever the closure's gradients would stay scaled.
 
     Torch refuses it for its own optimizers.

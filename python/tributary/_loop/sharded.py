@@ -14,7 +14,7 @@ import datetime
 import itertools
 import math
 import uuid
-from typing import TYPE_CHECKING, Any, Callable, Iterable, Optional, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Sequence, Union
 
 import torch
 import torch.distributed as dist
@@ -44,13 +44,12 @@ class ShardedSite(Site):
 
     sharded = True
 
-    def __init__(self, model: torch.nn.Module, mesh: DeviceMesh, group: Optional[dist.ProcessGroup]) -> None:
+    def __init__(self, model: torch.nn.Module, mesh: DeviceMesh, group: dist.ProcessGroup | None) -> None:
         ranks = _ranks(mesh)
         if _members(group) != sorted(ranks):
             whole = dist.group.WORLD if len(ranks) == dist.get_world_size() else None
-            group = (
-                mesh.get_group() if mesh.ndim == 1 else whole or dist.new_group(ranks, use_local_synchronization=True)
-            )
+            new_group: Any = dist.new_group  # It returns a number only to processes outside of `ranks`.
+            group = mesh.get_group() if mesh.ndim == 1 else whole or new_group(ranks, use_local_synchronization=True)
         # With CPU offloading, the parameters are on another device.
         super().__init__(group, torch.device(mesh.device_type))
         self.mesh = mesh
@@ -68,7 +67,7 @@ class ShardedSite(Site):
         for module in self.modules:
             module.reshard()
 
-    def _ranges(self, t: Any, part: Optional[slice] = None) -> list[tuple[int, slice, slice]]:
+    def _ranges(self, t: Any, part: slice | None = None) -> list[tuple[int, slice, slice]]:
         """Returns (process, range in its shard, range in the part) for each shard that overlaps a part of a tensor."""
         rows = t.shape[0] if t.dim() else 1
         size = t.numel() * (1 + t.is_complex())
@@ -90,7 +89,7 @@ class ShardedSite(Site):
                 )
         return out
 
-    def _sources(self, t: Any, part: Optional[slice] = None) -> Iterable[tuple[int, slice, slice]]:
+    def _sources(self, t: Any, part: slice | None = None) -> Iterable[tuple[int, slice, slice]]:
         """Returns the ranges without those of replicas."""
         return {there.start: (rank, here, there) for rank, here, there in reversed(self._ranges(t, part))}.values()
 
@@ -107,7 +106,7 @@ class ShardedSite(Site):
         if x is not to:
             set_value(to, x.cpu() if to.dtype == torch.float64 or not to.is_floating_point() else x)
 
-    def gather(self, t: Any, to: Any, part: Optional[slice] = None) -> None:
+    def gather(self, t: Any, to: Any, part: slice | None = None) -> None:
         """Copies a sharded tensor, or a part of the flattened tensor, to the first process's float32 tensor."""
         flat = real(local(t)).reshape(-1)
         for rank, here, there in self._sources(t, part):
@@ -118,7 +117,7 @@ class ShardedSite(Site):
             elif rank == self._rank:
                 self._send(flat[here], self.source)
 
-    def scatter(self, t: Any, values: Any, part: Optional[slice] = None, into: Optional[torch.Tensor] = None) -> None:
+    def scatter(self, t: Any, values: Any, part: slice | None = None, into: torch.Tensor | None = None) -> None:
         """The reverse of `gather`. With `into`, this process's shard goes there, and the tensor stays as it is."""
         torch.clear_autocast_cache()
         flat = real(local(t) if into is None else into).view(-1)
@@ -167,7 +166,7 @@ def as_sharded(site: AnySite) -> ShardedSite:
 
 
 def site_of(
-    model: torch.nn.Module, group: Optional[dist.ProcessGroup] = None, optimizers: Sequence[torch.optim.Optimizer] = ()
+    model: torch.nn.Module, group: dist.ProcessGroup | None = None, optimizers: Sequence[torch.optim.Optimizer] = ()
 ) -> AnySite:
     """Returns the processes that are one worker with this one.
 
@@ -183,8 +182,8 @@ def site_of(
 
 
 def sharded_site(
-    model: torch.nn.Module, group: Optional[dist.ProcessGroup] = None, optimizers: Sequence[torch.optim.Optimizer] = ()
-) -> Optional[ShardedSite]:
+    model: torch.nn.Module, group: dist.ProcessGroup | None = None, optimizers: Sequence[torch.optim.Optimizer] = ()
+) -> ShardedSite | None:
     """As `site_of`, but returns None for a model that is not sharded."""
     if _modules(model, "FullyShardedDataParallel"):
         raise Invalid(
@@ -204,7 +203,7 @@ def sharded_site(
 def _check(
     site: ShardedSite,
     model: torch.nn.Module,
-    group: Optional[dist.ProcessGroup],
+    group: dist.ProcessGroup | None,
     optimizers: Sequence[torch.optim.Optimizer],
 ) -> None:
     refuse_tables(model, "a model under fully_shard", "only one of its processes is connected to the job")
@@ -301,7 +300,7 @@ def wholes(site: AnySite, tensors: dict) -> dict:
     return out
 
 
-def put(site: AnySite, tensors: Sequence[torch.Tensor], values: Optional[Sequence[torch.Tensor]]) -> None:
+def put(site: AnySite, tensors: Sequence[torch.Tensor], values: Sequence[torch.Tensor] | None) -> None:
     """Copies the first process's float32 values into the tensors of all processes."""
     site.reshard()
     for t, x in zip(tensors, values or itertools.repeat(None)):
@@ -315,7 +314,7 @@ def put(site: AnySite, tensors: Sequence[torch.Tensor], values: Optional[Sequenc
 def compare(
     site: AnySite,
     tensors: Sequence[torch.Tensor],
-    values: Optional[Sequence[torch.Tensor]],
+    values: Sequence[torch.Tensor] | None,
     test: Callable[[Any, Any], Any],
 ) -> list[list]:
     """Lets each process call test() with its shard of a tensor and of the values.
@@ -339,7 +338,7 @@ class StandIn(torch.nn.Module):
 
 
 @torch.no_grad()
-def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[torch.nn.Module], int]) -> int:
+def fill(site: ShardedSite | None, model: torch.nn.Module, read: Callable[[torch.nn.Module], int]) -> int:
     """Returns read(model), which writes whole tensors.
 
     For a sharded model the first process reads into a stand-in on the CPU, and sends the shards.
@@ -382,6 +381,6 @@ def _ranks(mesh: DeviceMesh) -> list[int]:
     return mesh.mesh.flatten().tolist()
 
 
-def _members(group: Optional[dist.ProcessGroup]) -> list[int]:
+def _members(group: dist.ProcessGroup | None) -> list[int]:
     """Returns the global ranks of a process group. A process that is not in it knows none."""
     return sorted(dist.get_process_group_ranks(group)) if isinstance(group, dist.ProcessGroup) else []

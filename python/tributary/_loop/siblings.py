@@ -12,7 +12,7 @@ import logging
 import re
 import threading
 import weakref
-from typing import TYPE_CHECKING, Callable, Optional
+from typing import TYPE_CHECKING, Callable
 
 from .._base.once import WarnOnce
 from ..errors import Done, TributaryError
@@ -40,7 +40,7 @@ class Siblings(threading.local):
         self._shared: weakref.WeakSet = weakref.WeakSet()
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
         self._once = WarnOnce()
-        self._rehearsing: Callable[[], Optional[Loop]] = lambda: None
+        self._rehearsing: Callable[[], Loop | None] = lambda: None
         self._recalled: weakref.WeakSet = weakref.WeakSet()  # the optimizers whose notes have been read
 
     def _open(self) -> list[Loop]:

@@ -1,7 +1,7 @@
 """The state of `store=` that travels in the notes, and how the states of two processes are combined."""
 
 import json
-from typing import Any, NamedTuple, Optional
+from typing import Any, NamedTuple
 
 from .fields import Texts
 
@@ -10,7 +10,7 @@ class Snapshot(NamedTuple):
     """All of `store=` that is not a buffer, at one moment."""
 
     states: list[str]  # of the small objects
-    rates: Optional[list[float]]  # A scheduler keeps a part of its state in the optimizer's groups.
+    rates: list[float] | None  # A scheduler keeps a part of its state in the optimizer's groups.
     fields: dict[str, Texts] = {}
 
     def note(self) -> tuple:
@@ -29,7 +29,7 @@ class Snapshot(NamedTuple):
         return Snapshot(states, self.rates if where.rates == differs_from.rates else source.rates, fields)
 
 
-def _pick_text(own: Any, source: Any, a: Optional[str], b: Optional[str]) -> Any:
+def _pick_text(own: Any, source: Any, a: str | None, b: str | None) -> Any:
     """Returns the text `own` if a equals b, and else `source`. In a dictionary, it chooses for each entry."""
     if a == b:
         return own

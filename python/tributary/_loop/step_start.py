@@ -1,7 +1,5 @@
 """Gives all ranks of a process the same tensors at the start of a step."""
 
-from typing import Optional
-
 import torch
 
 from .member import Member
@@ -16,7 +14,7 @@ class StepStart:
         self._site = member.site
         self._due = member.due
         self._tensors = tensors
-        self._begun_with: Optional[dict[int, torch.Tensor]] = None  # buffers as they were before the step's first rank
+        self._begun_with: dict[int, torch.Tensor] | None = None  # buffers as they were before the step's first rank
 
     def new_step(self) -> None:
         """Takes note that the next unit is the first of a step in this process."""

@@ -1,7 +1,7 @@
 """Copies tensors between their devices and the memory that this process shares with the Go worker."""
 
 import itertools
-from typing import Iterable, Optional, Sequence
+from typing import Iterable, Sequence
 
 import numpy as np
 import torch
@@ -41,7 +41,7 @@ class Transfer:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._site = member.site
-        self._pinned: Optional[Pinned] = None
+        self._pinned: Pinned | None = None
         self._writing = False  # whether a copy to the shared memory may be under way
 
     def note_devices(self, tensors: Iterable[torch.Tensor]) -> None:
@@ -62,7 +62,7 @@ class Transfer:
             self._pinned.add(list(views.values()), read_only)
         return views.tensors
 
-    def read(self, views: Optional[Views], tensors: Sequence[torch.Tensor], indexes: Sequence[int]) -> None:
+    def read(self, views: Views | None, tensors: Sequence[torch.Tensor], indexes: Sequence[int]) -> None:
         """Copies the arrays with the given indexes into the tensors with the same indexes."""
         self.note_devices(tensors)
         values = None if views is None else self.as_tensors(views)
@@ -81,7 +81,7 @@ class Transfer:
         if not self.fits(tensors):
             self._member.own_session._unpack()
 
-    def write(self, views: Optional[Views], values: Iterable[Optional[torch.Tensor]], start: int = 0) -> None:
+    def write(self, views: Views | None, values: Iterable[torch.Tensor | None], start: int = 0) -> None:
         """Copies values into the arrays from index `start` on, and waits for the copies. None stands for zeros."""
         targets = itertools.repeat(None) if views is None else self.as_tensors(views, read_only=False)[start:]
         for x, target in zip(values, targets):

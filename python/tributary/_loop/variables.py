@@ -4,7 +4,7 @@ import ast
 import functools
 import json
 import math
-from typing import Callable, Optional
+from typing import Callable
 
 import torch
 
@@ -38,9 +38,9 @@ class Number:
         self._may_be_latch = role is Role.SCORE and "best" not in found.key.lower()
         self.travels = travels or (role is Role.COUNTER and type(first) is int)
         self.is_certain = not (self._may_be_latch and type(first) is int)
-        self.if_other: Optional[Callable[[], None]] = None  # is called if the loop assigns something else
+        self.if_other: Callable[[], None] | None = None  # is called if the loop assigns something else
 
-    def save(self) -> Optional[str]:
+    def save(self) -> str | None:
         """Returns the value for the notes, or None if they need none."""
         value = self._place.read()
         if not is_number(value):
@@ -53,7 +53,7 @@ class Number:
         self.travels = self.travels or text != self._first
         return text if self.travels else None
 
-    def load(self, text: Optional[str], device: torch.device) -> None:
+    def load(self, text: str | None, device: torch.device) -> None:
         """Loads a result of `save`."""
         self.travels = self.travels or text is not None
         old = self._place.read()
@@ -86,7 +86,7 @@ class Variables:
         self._taken = {*description.store.ids, *map(id, description.tensors.buffers.values())}
         self._frames = Frames()
         self._numbers: dict[str, Number] = {}
-        self._first_rates: Optional[list[float]] = None  # if the rates are kept
+        self._first_rates: list[float] | None = None  # if the rates are kept
         self._rates_travel = False
         self._sets_rates = False
         self._has_plateau = False  # whose last metric only a replay recovers
@@ -227,7 +227,7 @@ def _has_value(found: Found) -> bool:
     return value is not None and value is not UNKNOWN
 
 
-def _epoch_name(loop: Optional[ast.stmt]) -> list[str]:
+def _epoch_name(loop: ast.stmt | None) -> list[str]:
     """Returns the name of the epoch in a loop like `for epoch, batches in opt.epochs(…)`."""
     if isinstance(loop, ast.For) and isinstance(loop.target, ast.Tuple) and calls_in([loop.iter]) >= {"epochs"}:
         return [key_of(loop.target.elts[0])] if "enumerate" not in calls_in([loop.iter]) else []

@@ -14,7 +14,7 @@ written once is compared in full from then on.
 import contextlib
 import itertools
 import zlib
-from typing import Any, Iterable, Iterator, NamedTuple, Optional
+from typing import Any, Iterable, Iterator, NamedTuple
 
 import torch
 
@@ -38,7 +38,7 @@ class Sent(NamedTuple):
 
     pull: int  # the number of the assignment
     step: int
-    digest: Optional[int]
+    digest: int | None
     ranks: list[int]
 
 
@@ -66,9 +66,9 @@ class Writes:
         self._in_lockstep = not (self._is_stale or settings.get("closing") or settings.get("on_loss") == "shrink")
         self._indexes = {name: i for i, name in enumerate(member.names) if tensors.trained[i]}
         self._watched: set[int] = set()
-        self._begun_with: Optional[dict[int, torch.Tensor]] = None  # the writes with which the step's first unit began
+        self._begun_with: dict[int, torch.Tensor] | None = None  # the writes with which the step's first unit began
         self._written: dict[int, Bounds] = {}  # in the unit that is due
-        self._digest: Optional[int] = None  # of those writes; None if this process cannot know the step's
+        self._digest: int | None = None  # of those writes; None if this process cannot know the step's
         self._is_late = False
         self._sent = Sent(-1, -1, None, [])
         self._values: dict[int, torch.Tensor] = {}  # the writes of that push
@@ -354,7 +354,7 @@ def _crc(value: Any) -> int:
     return zlib.crc32(repr(value).encode())
 
 
-def _bounds(p: torch.Tensor, x: torch.Tensor, exact: bool) -> Optional[Bounds]:
+def _bounds(p: torch.Tensor, x: torch.Tensor, exact: bool) -> Bounds | None:
     """Compares a parameter with the job's values. Returns None if it has them, but for rounding or a conversion."""
     if not can_sample(p):
         return None

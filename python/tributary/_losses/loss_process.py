@@ -11,7 +11,7 @@ import os
 import socket
 import subprocess
 import threading
-from typing import Any, Optional, Sequence
+from typing import Any, Sequence
 
 import numpy as np
 
@@ -44,8 +44,9 @@ class _Child:
         self._replies = io.BufferedReader(io.FileIO(self.socket.fileno(), closefd=False))
 
     def exchange(self, line: bytes, matrices: Sequence[np.ndarray]) -> tuple[dict, Matrices]:
-        for part in (line, *(x.reshape(-1).data for x in matrices)):
-            self.socket.sendall(part)
+        self.socket.sendall(line)
+        for x in matrices:
+            self.socket.sendall(x.reshape(-1).data)
         reply = self._receive()
         columns = [
             (c["name"], np.empty((c["rows"], c["cols"]), "<f4" if c.get("float32") else "<f8"))
@@ -70,7 +71,7 @@ class _Child:
 
 
 _lock = threading.Lock()
-_child: Optional[_Child] = None
+_child: _Child | None = None
 
 
 def _end_child() -> str:

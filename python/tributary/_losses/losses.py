@@ -1,7 +1,7 @@
 """The losses of the registry as torch modules. The Go worker computes their values and derivatives."""
 
 import json
-from typing import Any, Mapping, Optional, Sequence
+from typing import Any, Mapping, Sequence
 
 import numpy as np
 import torch
@@ -19,7 +19,7 @@ _COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}
 
 
 def loss(
-    name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any
+    name: str, *, classes: int | None = None, inputs: int | None = None, continuous: bool = False, **hyper: Any
 ) -> "Loss":
     """Returns a built-in loss as a torch module, which needs no job. `tributary rules --objective` lists the names.
 
@@ -53,7 +53,7 @@ def loss(
     for key, value in settings["hyper"].items():
         try:
             json.dumps(value, allow_nan=False)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise Invalid(
                 f"{name}: {key}={value!r}: want a finite number, a word, a truth value or a list of numbers"
             ) from None
@@ -84,7 +84,7 @@ class Loss(torch.nn.Module):
         self.name: str = settings["rule"]
         self.columns: list[str] = description["columns"]
         self.hyper: dict[str, Any] = description["hyper"]
-        self.shadow: Optional[dict[str, Any]] = description["shadow"]
+        self.shadow: dict[str, Any] | None = description["shadow"]
         self._own: dict[str, str] = {}  # from the name in the formula to that of the attribute
         for t in description["tensors"] or ():
             attribute = self._own[t["name"]] = t["name"].replace(".", "_")
@@ -122,7 +122,7 @@ class Loss(torch.nn.Module):
         prepared = ask("prepare", self._settings, _matrices(batch))[1]
         return {**rollout, **columns, **{name: _like_batch(x[:, 0], batch) for name, x in prepared}}
 
-    def predict(self, logits: Optional[torch.Tensor] = None, **columns: Any) -> torch.Tensor:
+    def predict(self, logits: torch.Tensor | None = None, **columns: Any) -> torch.Tensor:
         """Converts the model's logits into the logits to use at inference time, detached from autograd.
 
         Most losses leave the values unchanged. A loss that learns a transformation, such as a calibration, applies it.
@@ -161,7 +161,7 @@ class Loss(torch.nn.Module):
                 continue
             try:
                 batch[name] = x if isinstance(x, torch.Tensor) else torch.tensor(np.asarray(x))
-            except (TypeError, ValueError, RuntimeError):
+            except TypeError, ValueError, RuntimeError:
                 raise Invalid(
                     f"{self.name}: {name} is a {type(x).__name__} that is not an array of numbers: want a tensor"
                 ) from None

@@ -3,7 +3,7 @@
 import functools
 import logging
 import os
-from typing import Any, Callable, Optional, Protocol, Sequence, TypeVar, Union, cast
+from typing import Any, Callable, Protocol, Sequence, TypeVar, cast
 
 import numpy as np
 import torch
@@ -80,9 +80,9 @@ class Table(torch.nn.Module):
         self,
         dim: int,
         rule: str,
-        init: Optional[dict],
+        init: dict | None,
         expire: int,
-        padding_idx: Optional[int],
+        padding_idx: int | None,
         hyper: dict,
         admit: float = 1,
     ) -> None:
@@ -101,13 +101,13 @@ class Table(torch.nn.Module):
         # It has the module's dtype, device and gradients, but no values.
         self.anchor = torch.nn.Parameter(torch.empty(0, self.dim))
         self._gradients = RowGradients()
-        self._source: Optional[Source] = None
+        self._source: Source | None = None
         self._warned_of_state = False
 
     def extra_repr(self) -> str:
         return ", ".join(f"{field}={value!r}" for field, value in self._description.items())
 
-    def _lookup(self, input: Any) -> tuple[torch.Tensor, torch.Tensor, Optional[int]]:
+    def _lookup(self, input: Any) -> tuple[torch.Tensor, torch.Tensor, int | None]:
         """Returns the rows of the distinct ids, the index of each input's row, and the index of the padding's row."""
         if self._source is None:
             raise TributaryError(
@@ -131,7 +131,7 @@ class Table(torch.nn.Module):
         return torch.compiler.disable(self._lookup) if torch.compiler.is_compiling() else self._lookup
 
     @_class_or_instance_method
-    def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:
+    def load(self: Any, file: Path | Sequence[Path], name: str | None = None, **options: Any) -> Any:
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster.
 
         `Embedding.load(file)` returns a new, frozen module, and `module.load(file)` changes that module.
@@ -286,9 +286,9 @@ class Embedding(Table):
         dim: int,
         *,
         rule: str = "adagrad",
-        init: Optional[dict] = None,
+        init: dict | None = None,
         expire: int = 0,
-        padding_idx: Optional[int] = None,
+        padding_idx: int | None = None,
         admit: float = 1,
         **hyper: Any,
     ) -> None:
@@ -323,9 +323,9 @@ class EmbeddingBag(Table):
         mode: str = "mean",
         include_last_offset: bool = False,
         rule: str = "adagrad",
-        init: Optional[dict] = None,
+        init: dict | None = None,
         expire: int = 0,
-        padding_idx: Optional[int] = None,
+        padding_idx: int | None = None,
         admit: float = 1,
         **hyper: Any,
     ) -> None:
@@ -336,7 +336,7 @@ class EmbeddingBag(Table):
         self.include_last_offset = include_last_offset
 
     def forward(
-        self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None
+        self, input: Any, offsets: torch.Tensor | None = None, per_sample_weights: torch.Tensor | None = None
     ) -> torch.Tensor:
         """Returns one combined embedding for each bag (group) of ids.
 

@@ -5,7 +5,7 @@ import math
 import mmap
 import os
 import weakref
-from typing import Mapping, Optional, Union
+from typing import Mapping, Union
 
 import numpy as np
 import torch
@@ -56,7 +56,7 @@ class ModelFile:
                     for name, entry in header.items()
                     if entry.get("dtype") in types
                 }
-            except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
+            except ValueError, KeyError, TypeError, AttributeError, OverflowError:
                 raise Invalid(
                     f"{file} is truncated or not a safetensors file: "
                     "export it with tributary model JOB -o FILE.safetensors"
@@ -135,13 +135,13 @@ def optimizer_state(tensors: Mapping[str, torch.Tensor], prefix: str) -> dict[st
 class StoredRows:
     """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
 
-    origin: Optional[tuple] = None  # see row_files.original
-    file: Optional[_MappedFile] = None  # The file that the tensors map, if any.
+    origin: tuple | None = None  # see row_files.original
+    file: _MappedFile | None = None  # The file that the tensors map, if any.
     state: Mapping[str, torch.Tensor] = {}  # The optimizer's state by slot, with a row for each id.
     slots: tuple[str, ...] = ()  # The slots that were saved with the table, even if `state` could not keep them.
 
     def __init__(
-        self, name: str, ids: torch.Tensor, rows: torch.Tensor, state: Optional[Mapping[str, torch.Tensor]] = None
+        self, name: str, ids: torch.Tensor, rows: torch.Tensor, state: Mapping[str, torch.Tensor] | None = None
     ) -> None:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
             raise Invalid(

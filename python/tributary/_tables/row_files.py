@@ -4,7 +4,7 @@ import contextlib
 import json
 import os
 import zlib
-from typing import Any, Optional, Sequence
+from typing import Any, Sequence
 
 import torch
 
@@ -111,7 +111,7 @@ def _check_same_rows(stored: StoredRows, whole: ModelFile, changes: ModelFile) -
         )
 
 
-def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bool:
+def _may_be_abandoned(step: int, generation: int | None, history: dict) -> bool:
     """Whether a rollback may have undone a file's step. A whole export does not name its generation."""
     resumed_in, resumed_at = history["resumed"]
     if generation is not None:
@@ -120,12 +120,12 @@ def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bo
     return bool(steps) and min(resumed_at + 1, *steps) <= step <= max(steps)
 
 
-def _edits(stored: StoredRows) -> Optional[int]:
+def _edits(stored: StoredRows) -> int | None:
     """Returns torch's count of the writes to the rows, or None if it keeps none."""
     return None if stored.rows.is_inference() else sum(t._version for t in stored.tensors().values())
 
 
-def original(stored: StoredRows) -> Optional[str]:
+def original(stored: StoredRows) -> str | None:
     """Returns the file that the rows were read from, unless it or the rows may have changed since."""
     if stored.origin is None:
         return None

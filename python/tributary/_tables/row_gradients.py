@@ -2,7 +2,7 @@
 
 import functools
 import weakref
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 import torch
 
@@ -18,7 +18,7 @@ class RowGradients:
     misused = False  # whether a loss was computed from the empty parameter itself, as a penalty over parameters() is
 
     def __init__(self) -> None:
-        self._ids: Optional[torch.Tensor] = None  # distinct and ascending
+        self._ids: torch.Tensor | None = None  # distinct and ascending
         self._version = 0  # of the gradient after the last backward pass
         self._parts: list[tuple[torch.Tensor, torch.Tensor]] = []  # of the backward pass that is ending
 
@@ -29,7 +29,7 @@ class RowGradients:
             anchor.register_hook(functools.partial(self._note_own_gradient, weakref.ref(anchor)))
         return _Lookup.apply(anchor, self, ids, [rows])
 
-    def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
+    def _note_own_gradient(self, anchor: Callable, grad: torch.Tensor | None) -> None:
         """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty one to them."""
         if grad is not None:  # a lookup gives the parameter none
             self.misused = True
@@ -37,7 +37,7 @@ class RowGradients:
             if earlier is not None:
                 self.add(anchor(), *earlier)
 
-    def take(self, anchor: torch.Tensor) -> Optional[tuple[torch.Tensor, torch.Tensor]]:
+    def take(self, anchor: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor] | None:
         """Returns the ids and their gradients, or None if there are none, and forgets them."""
         ids = self._ids
         grad = anchor.grad

@@ -7,7 +7,7 @@ import logging
 import os
 import threading
 import weakref
-from typing import TYPE_CHECKING, Iterable, Iterator, Optional
+from typing import TYPE_CHECKING, Iterable, Iterator
 
 import numpy as np
 import torch
@@ -89,7 +89,7 @@ class Tables:
                     name,
                 )
         self.anchors = [m.anchor for m in self.modules.values()]
-        self._reader: Optional[JobReader] = None
+        self._reader: JobReader | None = None
         self._once = WarnOnce()
         self._refuse = Refusals()  # `connect` replaces it with the member's.
 
@@ -257,18 +257,18 @@ class JobReader:
     and that threads take turns with.
     """
 
-    def __init__(self, job: str, submission: Optional[str], connection: dict, member: Optional[Member] = None) -> None:
+    def __init__(self, job: str, submission: str | None, connection: dict, member: Member | None = None) -> None:
         self.job = job
         self._submission = submission
         self._flags = flags(**connection)
         self._environment = dict(os.environ)  # It may name the cluster.
         # The reference is weak, because the model must not keep the ranks from other workers.
         self._member = None if member is None else weakref.ref(member)
-        self._worker: Optional[Worker] = None
+        self._worker: Worker | None = None
         self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
-        self.version: Optional[int] = None  # of the model's other parameters, once they no longer follow the job
+        self.version: int | None = None  # of the model's other parameters, once they no longer follow the job
 
-    def member(self) -> Optional[Member]:
+    def member(self) -> Member | None:
         """Returns the optimizer's membership in the job while it lasts, and None otherwise."""
         member = None if self._member is None else self._member()
         return None if member is None or member.closed else member

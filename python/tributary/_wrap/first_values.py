@@ -12,7 +12,7 @@ and the options in `param_groups` from the loop.
 import json
 import re
 import zlib
-from typing import Any, Iterator, NamedTuple, Union
+from typing import Any, Iterator, NamedTuple
 
 import torch
 
@@ -34,7 +34,7 @@ class _Place(NamedTuple):
     """The position of a node in a description's tree."""
 
     within: Any
-    key: Union[str, int]
+    key: str | int
 
     @property
     def node(self) -> Any:

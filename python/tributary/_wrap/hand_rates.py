@@ -5,7 +5,7 @@ warm-up scheduler that the loop discards after the first epoch does so if it end
 a rollback into that epoch, the loop gets a warning.
 """
 
-from typing import Any, NamedTuple, Optional, Sequence
+from typing import Any, NamedTuple, Sequence
 
 from .overrides import momentum_key, read, write
 from .schedulers import last_rates
@@ -30,7 +30,7 @@ class HandRates:
     """Finds the values that the loop writes into its parameter groups between the start of a unit and step()."""
 
     def __init__(self) -> None:
-        self._begun: Optional[list[tuple[dict, str, float]]] = None
+        self._begun: list[tuple[dict, str, float]] | None = None
 
     def begin(self, groups: Sequence[dict]) -> None:
         """Notes the present values, unless the unit has begun already."""
@@ -67,7 +67,7 @@ def _has_number(group: dict, key: str) -> bool:
     """Reports whether `read` understands an option. Optimizers that run in the workers may have any value there."""
     try:
         read(group, key)
-    except (LookupError, RuntimeError, TypeError, ValueError):
+    except LookupError, RuntimeError, TypeError, ValueError:
         return False
     return True
 

@@ -4,7 +4,7 @@ It creates only classes of the optimizers' own packages and of the script, and n
 """
 
 import collections
-from typing import Any, Optional
+from typing import Any
 
 import numpy as np
 import torch
@@ -74,7 +74,7 @@ class Loader:
         self._seen[node["number"]] = x
         self._used.add(id(x))
 
-    def _device_like(self, index: Optional[int]) -> torch.device:
+    def _device_like(self, index: int | None) -> torch.device:
         return CPU if index is None else self._around.parameters[index].device
 
     def _class(self, node: dict) -> Any:
@@ -83,7 +83,7 @@ class Loader:
             raise ValueError(f"the state has a {node['class'].replace(':', '.')}, which the optimizer here cannot have")
         return cls
 
-    def _original(self, index: Optional[int], name: str) -> Any:
+    def _original(self, index: int | None, name: str) -> Any:
         original = self._around.original
         found = _ABSENT if index is None or not 0 <= index < len(original) else original[index]
         return found if name_of(found) == name else _ABSENT
@@ -266,7 +266,7 @@ class Loader:
         if index not in self._placed:
             self.memory.storages[index] = self.memory.storages[index].to(device)
 
-    def _place(self, index: int, old: Optional[torch.Tensor]) -> torch.Tensor:
+    def _place(self, index: int, old: torch.Tensor | None) -> torch.Tensor:
         """Returns a storage. At its first use it moves into the memory `old`, if that fits and is free."""
         memory = self.memory.storages[index]
         is_first = index not in self._placed

@@ -7,7 +7,7 @@ so a restarted script can load its own checkpoint before `wrap`. Under Trainer, 
 `optimizers=`, or from a callback's `on_step_begin`.
 """
 
-from typing import Any, NamedTuple, Optional, Sequence
+from typing import Any, NamedTuple, Sequence
 
 from .._base.arguments import IGNORED, plain
 from ..errors import Invalid
@@ -92,7 +92,7 @@ class Overrides:
             if value != v.of_job:
                 group[INITIAL] = {**group.get(INITIAL, {}), v.key: self._options[v.group][v.key]}
 
-    def for_push(self, values: list[float], targets: Sequence[Optional[int]]) -> list[dict]:
+    def for_push(self, values: list[float], targets: Sequence[int | None]) -> list[dict]:
         """Returns the overrides for a result of `changed`. `targets` has the job's group for each of torch's."""
         wanted: dict[tuple[int, str], float] = {}
         overrides = {}

@@ -7,7 +7,7 @@ takes ten times as long as the update, so `object_state` reuses the description.
 import collections
 import itertools
 import operator
-from typing import Any, Optional, Sequence
+from typing import Any, Sequence
 
 import torch
 
@@ -27,7 +27,7 @@ class Steadiness:
         self._is_complete = len(self._dicts) + len(self._lists) + len(self._tensors) == len(objects)
         self._entries = self._present_entries()
         self._facts = self._present_facts()
-        self._views: Optional[list[torch.Tensor]] = None
+        self._views: list[torch.Tensor] | None = None
 
     def _present_entries(self) -> list[Any]:
         return list(itertools.chain(*self._dicts, *map(dict.values, self._dicts), *self._lists))
@@ -36,7 +36,7 @@ class Steadiness:
         lengths = map(len, self._dicts + self._lists)
         return [*lengths, *map(torch.Tensor.data_ptr, self._tensors), *map(_kind, self._tensors)]
 
-    def outline(self) -> Optional[int]:
+    def outline(self) -> int | None:
         """Returns a number that stays the same while the objects do, or None if they cannot be watched."""
         return hash((*map(id, self._entries), *self._facts)) if self._is_complete else None
 

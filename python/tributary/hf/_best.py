@@ -5,7 +5,7 @@ import logging
 import os
 import re
 import shutil
-from typing import Any, Optional
+from typing import Any
 
 from transformers.trainer import TRAINER_STATE_NAME
 
@@ -23,7 +23,7 @@ log = logging.getLogger("tributary")
 class BestCheckpoint(Outcome):
     """The outcome of a Trainer, in a hidden file beside its output folder."""
 
-    def __init__(self, folder: str, job: str, last_step: int, mirror: Optional[Mirror] = None) -> None:
+    def __init__(self, folder: str, job: str, last_step: int, mirror: Mirror | None = None) -> None:
         super().__init__(hidden_file(folder or ".", f"{job}.outcome"), [job, last_step], mirror)
 
     def publish_state(self, state: Any, metrics: dict, callbacks: dict[str, str]) -> None:
@@ -56,7 +56,7 @@ def _has_best(folder: str, state: Any) -> bool:
     try:
         with open(os.path.join(folder, TRAINER_STATE_NAME), encoding="utf-8") as file:
             saved = json.load(file)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     if saved.get("global_step") != state.best_global_step or saved.get("best_metric") == state.best_metric:
         return True
@@ -83,11 +83,11 @@ class BestFiles:
         self._mirror = mirror
         self.load(None)
 
-    def load(self, place: Optional[list]) -> None:
+    def load(self, place: list | None) -> None:
         """Continues from the job's state."""
         self.place = BestPlace(*place) if place else None
-        self._saved_at: Optional[int] = None  # the step of the last save, until it is the best or has ended
-        self._written: Optional[str] = None  # the best checkpoint, if this process has written it
+        self._saved_at: int | None = None  # the step of the last save, until it is the best or has ended
+        self._written: str | None = None  # the best checkpoint, if this process has written it
 
     def _folder(self, step: int) -> str:
         return os.path.join(self._trainer.args.output_dir or "", f"checkpoint-{step}")
@@ -115,7 +115,7 @@ class BestFiles:
             self._written = self._folder(step) if self._trainer._leads else None
             self._keep("best", step, self._folder(step))
 
-    def _locate(self, named: str) -> Optional[str]:
+    def _locate(self, named: str) -> str | None:
         """Returns a folder of this disk that has a checkpoint."""
         step = _step_of(named)
         own = os.path.join(self._trainer.args.output_dir or "", os.path.basename(named))
@@ -135,7 +135,7 @@ class BestFiles:
             if not self._mirror.fetch("best", _step_of(found)):  # It is from before the job, or of an earlier release.
                 self._keep("best", _step_of(found), found)
 
-    def find(self, is_rerun: bool = False, earlier: Optional[dict] = None) -> None:
+    def find(self, is_rerun: bool = False, earlier: dict | None = None) -> None:
         """Makes `best_model_checkpoint` a folder of this disk at the end of the training, and in a leader of all disks.
 
         If it is missing, a script that would load it is refused. `earlier` is the result of an earlier start, if this

@@ -2,7 +2,7 @@
 
 import collections
 import contextlib
-from typing import Any, Callable, Mapping, Optional
+from typing import Any, Callable, Mapping
 
 import numpy as np
 import torch
@@ -17,10 +17,10 @@ from ._values import Lacking, Values
 MOST_FILED = 256 << 20  # bytes of all files; only a long value that is replaced in every step needs more
 UNSTORED = "unstored-value"
 
-Texts = Mapping[str, Optional[str]]  # None stands for an attribute that is absent
+Texts = Mapping[str, str | None]  # None stands for an attribute that is absent
 
 
-def differences(before: Texts, after: Texts) -> dict[str, Optional[str]]:
+def differences(before: Texts, after: Texts) -> dict[str, str | None]:
     """Returns the texts that lead from one state to another."""
     return {key: after.get(key) for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
 
@@ -127,7 +127,7 @@ class CallbackStates:
         labels = {key.partition(".")[0] for key in changes}
         return [c for label, c in by_label(trainer.callback_handler.callbacks).items() if label in labels]
 
-    def _put(self, key: str, text: Optional[str], waits: bool) -> None:
+    def _put(self, key: str, text: str | None, waits: bool) -> None:
         places = self._places
         if (callback := self._exporting().get(key)) is not None:
             vars(callback).update(self._values.value(key, text, waits) if text else {})

@@ -55,7 +55,7 @@ def copied(x: Any) -> Any:
 def _is_same(old: Any, new: Any) -> bool:
     try:
         return old is new or type(old) in (type(new), _Seen) and bool(old == new)
-    except (RuntimeError, ValueError):  # Arrays have no truth value.
+    except RuntimeError, ValueError:  # Arrays have no truth value.
         return False
 
 

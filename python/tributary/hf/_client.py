@@ -9,7 +9,7 @@ import copy
 import math
 import os
 import tempfile
-from typing import Any, Callable, Iterator, Optional, cast
+from typing import Any, Callable, Iterator, cast
 
 import accelerate.accelerator
 import torch
@@ -31,9 +31,7 @@ PREPARED = ("forward", "_original_forward", "_is_accelerate_prepared")
 _ABSENT = object()
 
 
-def client(
-    trainer: transformers.Trainer, steps: Optional[int] = None, *, keep_optimizer: bool = False
-) -> TrainerClient:
+def client(trainer: transformers.Trainer, steps: int | None = None, *, keep_optimizer: bool = False) -> TrainerClient:
     """Turns a plain `Trainer`, or a subclass such as TRL's `SFTTrainer`, into a federated client.
 
     The result is a `TorchClient` for `simulate`, `submit` and `run_client`. Each round continues the trainer's data
@@ -80,7 +78,7 @@ def _check(trainer: Any) -> None:
 
 
 class _Client(TrainerClient):
-    def __init__(self, trainer: Any, steps: Optional[int], keep_optimizer: bool) -> None:
+    def __init__(self, trainer: Any, steps: int | None, keep_optimizer: bool) -> None:
         super().__init__(trainer.model, trainer.eval_dataset is not None, steps, keep_optimizer)
         self.trainer = trainer
 

@@ -2,7 +2,7 @@
 
 import itertools
 import math
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import torch
 from transformers.trainer_utils import has_length
@@ -60,7 +60,7 @@ class TrainingData:
         uses_loader = self._has_own_order or (is_indexed and not is_former and not has_fragments)
         self._loader = trainer.get_train_dataloader() if uses_loader else None
         self._sampled = self._sample()
-        self._batches: Optional[int] = None  # of a rank in an epoch, if that may end with a shorter step
+        self._batches: int | None = None  # of a rank in an epoch, if that may end with a shorter step
         if self._sampled is not None:
             self._batches = self._sampled.batches
             self.steps = self._sampled.steps
@@ -76,7 +76,7 @@ class TrainingData:
         # With ignore_data_skip, the epoch of a checkpoint begins again.
         self._shift = first % self.steps if args.ignore_data_skip and not is_former else 0
 
-    def _sample(self) -> Optional[Sampled]:
+    def _sample(self) -> Sampled | None:
         """Returns the batches of the trainer's sampler, or None if the job shuffles or streams the data."""
         loader = self._loader
         online = generation_batches(self._trainer.args) > 0

@@ -3,7 +3,7 @@
 import contextlib
 import functools
 import inspect
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 import transformers
@@ -73,7 +73,7 @@ class Evaluations:
         results = self._divide(trainer, loader, options)
         yield from loader if results is None else _replay(trainer, loader, results)
 
-    def _divide(self, trainer: Any, loader: Any, options: dict) -> Optional[Iterator]:
+    def _divide(self, trainer: Any, loader: Any, options: dict) -> Iterator | None:
         args = trainer.args
         if args.torch_compile and not trainer.state.max_steps:  # Only the loop has the compiled model.
             self._divider.explain("torch_compile is set, and train() has not run", bool(trainer.divide_evaluation))
@@ -99,7 +99,7 @@ class Evaluations:
         return results
 
 
-def _plain(options: Optional[dict]) -> dict:
+def _plain(options: dict | None) -> dict:
     """Leaves out objects, whose text may have their address."""
     return {name: x for name, x in (options or {}).items() if isinstance(x, (int, float, str))}
 

@@ -3,7 +3,7 @@
 import abc
 import contextlib
 import functools
-from typing import Any, ContextManager, Iterator, Optional
+from typing import Any, ContextManager, Iterator
 
 import torch
 
@@ -61,7 +61,7 @@ class Form(abc.ABC):
         """Returns the batches of this process's ranks, of which each step takes `accumulated`."""
 
     @abc.abstractmethod
-    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
+    def sampled(self, data: Sampled, first: int, seed: int, checked: tuple[Any, int] | None) -> Iterator:
         """As `loader`, with the batches of the trainer's sampler. The job began at the data's step `first`.
 
         `checked` has the data set and the batch size, if the batches depend on nothing else but the seed.
@@ -72,10 +72,10 @@ class Form(abc.ABC):
         """Finishes the job early, for all processes."""
 
     @abc.abstractmethod
-    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: torch.amp.GradScaler | None) -> None:
         """Makes a step from the gradients in the model."""
 
-    def clip(self, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def clip(self, scaler: torch.amp.GradScaler | None) -> None:
         """Unscales and clips the gradients, if this process does that before `update`."""
 
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
@@ -126,7 +126,7 @@ class Ranked(Form):
             return iter(batches.loader(self._outer, stream, size, seed, {}))
         return iter(batches.loader(self._outer, dataset, size, seed, options, every=accumulated * self._every))
 
-    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
+    def sampled(self, data: Sampled, first: int, seed: int, checked: tuple[Any, int] | None) -> Iterator:
         self._loop.follows = self._loop.loads = True
         self._loop.replay.allowed = False
         if checked is None:
@@ -162,7 +162,7 @@ class Synchronous(Ranked):
     """The servers aggregate and clip the gradients, and run the optimizer."""
 
     def __init__(
-        self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict
+        self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: float | None, options: dict
     ) -> None:
         self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
         self._follow(self.job, 1)
@@ -190,7 +190,7 @@ class Synchronous(Ranked):
         self.job.record(examples=weight)
         return self._loop.overlap.promised() if final else self.job.no_sync()
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: torch.amp.GradScaler | None) -> None:
         if scaler is None:
             self.job.step(loss=loss, examples=weight)
         else:
@@ -206,7 +206,7 @@ class Local(Form):
         model: torch.nn.Module,
         optimizer: torch.optim.Optimizer,
         scheduler: Any,
-        clip: Optional[float],
+        clip: float | None,
         options: dict,
     ) -> None:
         self.optimizer = optimizer
@@ -214,14 +214,14 @@ class Local(Form):
         self._schedulers = Schedulers([scheduler], optimizer.param_groups)
         self.job = DiLoCo(model, optimizer, **options)
 
-    def clip(self, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def clip(self, scaler: torch.amp.GradScaler | None) -> None:
         if scaler is not None:
             scaler.unscale_(self.optimizer)
         if self._clip:
             parameters = [p for g in self.optimizer.param_groups for p in g["params"]]
             self.grad_norm = torch.nn.utils.clip_grad_norm_(parameters, self._clip)
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: torch.amp.GradScaler | None) -> None:
         self._schedulers.follow(self.step, again=self._begins_repeated_round())
         self.job.record(loss=loss)
         if scaler is None:
@@ -242,7 +242,7 @@ class Rounds(Local, Ranked):
         model: torch.nn.Module,
         optimizer: torch.optim.Optimizer,
         scheduler: Any,
-        clip: Optional[float],
+        clip: float | None,
         options: dict,
     ) -> None:
         super().__init__(model, optimizer, scheduler, clip, options)
@@ -287,7 +287,7 @@ class Fragments(Local):
     ) -> Iterator:
         return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
 
-    def sampled(self, data: Sampled, first: int, seed: int, checked: Optional[tuple[Any, int]]) -> Iterator:
+    def sampled(self, data: Sampled, first: int, seed: int, checked: tuple[Any, int] | None) -> Iterator:
         raise Invalid(
             "learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: "
             "leave out fragments"
@@ -297,7 +297,7 @@ class Fragments(Local):
         if self.job._session is not None:  # The learners go on until every fragment has had its round.
             self.job._session._finish(0)
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: torch.amp.GradScaler | None) -> None:
         step = self.step
         super().update(loss, weight, scaler)
         self._steps = step + 1

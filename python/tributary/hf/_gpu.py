@@ -26,7 +26,7 @@ def take_own_gpu(args: Any) -> None:
     torch.cuda.set_device(device)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def select_gpu_with_arguments() -> None:
     """Lets all new `TrainingArguments` call `take_own_gpu`. `from_pretrained` quantizes a model on the current GPU."""
     own = transformers.TrainingArguments.__post_init__

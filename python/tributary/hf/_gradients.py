@@ -6,7 +6,7 @@ their changes travel with the update's result, and a restarted process does not 
 
 import contextlib
 import json
-from typing import Any, Callable, ContextManager, Iterator, Optional
+from typing import Any, Callable, ContextManager, Iterator
 
 import torch
 
@@ -69,7 +69,7 @@ class UpdateEvents:
         self.is_on = False
         self._trainer = trainer
         self._callbacks = callbacks
-        self._before: Optional[tuple[Texts, int, dict]] = None  # the state, the number of logs and the requests
+        self._before: tuple[Texts, int, dict] | None = None  # the state, the number of logs and the requests
 
     @contextlib.contextmanager
     def within(self, job: Any, prepare: Callable[[], None]) -> Iterator[None]:
@@ -118,7 +118,7 @@ class UpdateEvents:
         return before is not None
 
 
-def after_update(saved: Optional[dict]) -> Optional[dict]:
+def after_update(saved: dict | None) -> dict | None:
     """Adds to a job's state what the events have changed in its last update. If they have run, it has `requests`."""
     update = (saved or {}).get("of_hooks")
     if saved is None or update is None or update["step"] != saved["step"]:

@@ -7,7 +7,7 @@ import contextlib
 import logging
 import os
 import re
-from typing import Any, Optional
+from typing import Any
 
 from transformers.trainer import TRAINER_STATE_NAME
 from transformers.trainer_callback import DefaultFlowCallback, ExportableState, TrainerControl, TrainerState
@@ -65,12 +65,12 @@ def continue_history(trainer: Any, mirror: Mirror, epoch_ended: bool, running: b
         )
 
 
-def _last_state(folder: str, until: int) -> Optional[TrainerState]:
+def _last_state(folder: str, until: int) -> TrainerState | None:
     """Returns the state in the newest whole checkpoint up to a step."""
     found = (re.fullmatch(r"checkpoint-(\d+)", name) for name in (os.listdir(folder) if os.path.isdir(folder) else ()))
     for step in sorted((int(match[1]) for match in found if match and int(match[1]) <= until), reverse=True):
         try:
             return TrainerState.load_from_json(os.path.join(folder, f"checkpoint-{step}", TRAINER_STATE_NAME))
-        except (OSError, ValueError):  # the process was killed while it saved
+        except OSError, ValueError:  # the process was killed while it saved
             continue
     return None

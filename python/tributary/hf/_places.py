@@ -4,7 +4,7 @@ import argparse
 import collections
 import inspect
 import types
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import torch
 import transformers
@@ -59,7 +59,7 @@ class Places:
         self._trainer = trainer
         self._store = store
         self._reach = Reach()
-        self._memory: Optional[set[int]] = None
+        self._memory: set[int] | None = None
         self.classes: dict[str, Any] = {kind.__qualname__: kind for kind in _NAMESPACES}
         self.search()
 
@@ -67,7 +67,7 @@ class Places:
         """Finds the places anew."""
         trainer = self._trainer
         self.labels: dict[int, str] = {}
-        self._owners: dict[str, tuple[Any, Optional[set[str]]]] = {}  # with the names that count, or None for all
+        self._owners: dict[str, tuple[Any, set[str] | None]] = {}  # with the names that count, or None for all
         self._variables: dict[str, Variable] = {}
         self._of_job = {id(x) for x in (trainer, trainer.args, *trainer.model.modules())} | self._store.ids
         own = {

@@ -5,7 +5,7 @@ import functools
 import os
 import pathlib
 import shutil
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import transformers
 from transformers.trainer import TRAINER_STATE_NAME
@@ -26,7 +26,7 @@ class RepeatedSaves(transformers.Trainer):
             with replacing(self, _saves_checkpoint=True):
                 super()._save_checkpoint(*args, **kwargs)
 
-    def _save(self, output_dir: Optional[str] = None, *args: Any, **kwargs: Any) -> None:
+    def _save(self, output_dir: str | None = None, *args: Any, **kwargs: Any) -> None:
         self._write_files(super()._save, output_dir, *args, **kwargs)
 
     def _save_optimizer_and_scheduler(self, output_dir: str) -> None:
@@ -38,7 +38,7 @@ class RepeatedSaves(transformers.Trainer):
     def _save_rng_state(self, output_dir: str) -> None:
         self._write_files(super()._save_rng_state, output_dir)
 
-    def _write_files(self, write: Callable, folder: Optional[str], *args: Any, **kwargs: Any) -> None:
+    def _write_files(self, write: Callable, folder: str | None, *args: Any, **kwargs: Any) -> None:
         if self._saves_checkpoint and folder and os.path.isfile(os.path.join(folder, TRAINER_STATE_NAME)):
             with _staging(folder, str(self.args.process_index)) as temporary:
                 write(temporary, *args, **kwargs)

@@ -4,7 +4,7 @@ import contextlib
 import copy
 import functools
 import time
-from typing import Any, Callable, ContextManager, Iterator, Optional
+from typing import Any, Callable, ContextManager, Iterator
 
 import torch
 from transformers.trainer_callback import ExportableState, TrainerControl
@@ -34,7 +34,7 @@ class StepEnds:
     """
 
     def __init__(
-        self, trainer: Any, model: torch.nn.Module, form: Optional[Form], job: Optional[JobState], mirror: Mirror
+        self, trainer: Any, model: torch.nn.Module, form: Form | None, job: JobState | None, mirror: Mirror
     ) -> None:
         state = trainer.state
         self._trainer = trainer
@@ -52,16 +52,16 @@ class StepEnds:
         self._initial = self.kept.save()
         self._initial_logs = list(state.log_history)
         self._asked: dict[str, TrainerControl] = {}  # by the callbacks, in each event that has ended the present step
-        self._rate: Optional[float] = None  # of that step
-        self._epoch: Optional[int] = None  # the one that has begun for the callbacks, and has not ended
-        self._ended: Optional[int] = None  # the last step whose end this process has had, with the job's state
-        self._begun: Optional[int] = None  # the last step whose beginning it has had
-        self._before_batches: Optional[Texts] = None  # the callbacks' state then, if a batch's event may change it
+        self._rate: float | None = None  # of that step
+        self._epoch: int | None = None  # the one that has begun for the callbacks, and has not ended
+        self._ended: int | None = None  # the last step whose end this process has had, with the job's state
+        self._begun: int | None = None  # the last step whose beginning it has had
+        self._before_batches: Texts | None = None  # the callbacks' state then, if a batch's event may change it
         self._undo: Texts = {}  # takes back what the last rank's batches have changed in that state
         self._of_first_rank: Texts = {}  # what those of rank 0 have changed
-        self._partial_at: Optional[int] = None  # the job's pulls at the last read of the ranks, if that has lacked some
+        self._partial_at: int | None = None  # the job's pulls at the last read of the ranks, if that has lacked some
         self._held_logs: list[dict] = []  # those of such a read, which the callbacks have not had
-        self._end_rehearsal: Optional[Callable[[], None]] = None  # restores `store=`
+        self._end_rehearsal: Callable[[], None] | None = None  # restores `store=`
         self._has_first_result = False  # whether `_initial` is the state after eval_on_start
         self._has_trained = False
         self._stopping = False
@@ -284,7 +284,7 @@ class StepEnds:
             trainer.control = trainer.callback_handler.on_log(trainer.args, trainer.state, trainer.control, logs)
             trainer.control.should_log = should_log
 
-    def _call_trainer(self, grad_norm: Optional[float]) -> None:
+    def _call_trainer(self, grad_norm: float | None) -> None:
         trainer = self._trainer
         save = functools.partial(self._save, trainer._save_checkpoint) if trainer._leads else self._await_save
         with replacing(trainer, _save_checkpoint=save):
@@ -333,7 +333,7 @@ class StepEnds:
         if self._trainer._leads and self._unwritten.has_save and self._trainer._lacks_state:
             self._trainer._refuse_incomplete(self._trainer._lacks_state)
 
-    def _add_up(self) -> Optional[float]:
+    def _add_up(self) -> float | None:
         """Updates the totals if they are needed, and then returns the gradient's norm."""
         trainer = self._trainer
         step = trainer.state.global_step
@@ -344,7 +344,7 @@ class StepEnds:
         needed = control.should_log or control.should_evaluate or control.should_save
         return self._read_ranks(self._job) if needed or step - self.totals.step >= WINDOW else None
 
-    def _read_ranks(self, job: JobState) -> Optional[float]:
+    def _read_ranks(self, job: JobState) -> float | None:
         pushed = job.read_all()
         self._partial_at = None if pushed.notes and all(pushed.notes) else job.pulls
         self.totals.add_until(self._step, pushed)
@@ -437,7 +437,7 @@ class StepEnds:
         self.kept.callbacks.fetch(of_leader or {})
         self._write_unwritten(of_leader)
 
-    def _write_unwritten(self, of_leader: Optional[Texts]) -> None:
+    def _write_unwritten(self, of_leader: Texts | None) -> None:
         trainer = self._trainer
         with self._schedule.borrowed():
             self._schedule.move(trainer.state.global_step)

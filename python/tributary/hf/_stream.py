@@ -4,7 +4,7 @@ import itertools
 import pickle
 import re
 import sys
-from typing import Callable, Iterable, Iterator, NamedTuple, Optional
+from typing import Callable, Iterable, Iterator, NamedTuple
 
 import torch
 
@@ -35,8 +35,8 @@ class Stream:
         collate: Callable,
         rank: int,
         ranks: int,
-        options: Optional[dict] = None,
-        warn: Optional[WarnOnce] = None,
+        options: dict | None = None,
+        warn: WarnOnce | None = None,
         start: StreamStart = StreamStart(),
     ) -> None:
         self._warn = warn or WarnOnce()

@@ -11,7 +11,7 @@ that change.
 import contextlib
 import copy
 import itertools
-from typing import Any, Iterator, NamedTuple, Optional, Sequence
+from typing import Any, Iterator, NamedTuple, Sequence
 
 import torch
 
@@ -90,7 +90,7 @@ class Reader:
         row = list(itertools.islice(examples, self._width))
         return list(itertools.islice(itertools.cycle(row), self._width)) if self._pads else row
 
-    def _resume(self, place: Place) -> Optional[_Cursor]:
+    def _resume(self, place: Place) -> _Cursor | None:
         """Returns a cursor at a place or before it, or None if the epoch must be read from its start."""
         if place.position <= 1:
             return None

@@ -6,7 +6,7 @@ the job weights it by that. If the loss ignores the count, as T5's does, the ran
 
 import contextlib
 import weakref
-from typing import Any, Callable, ContextManager, Optional
+from typing import Any, Callable, ContextManager
 
 import torch
 import transformers
@@ -21,7 +21,7 @@ class Probe:
         class Count(torch.Tensor):
             @classmethod
             def __torch_function__(
-                cls, func: Callable, types: object, args: tuple = (), kwargs: Optional[dict] = None
+                cls, func: Callable, types: object, args: tuple = (), kwargs: dict | None = None
             ) -> Any:
                 name = getattr(func, "__name__", "")
                 calls.add(name)
@@ -53,9 +53,9 @@ _of_evaluation: "weakref.WeakKeyDictionary[Any, Probe]" = weakref.WeakKeyDiction
 class TokenCount(transformers.Trainer):
     """Finds out in a process's first batches which of the two kinds the loss is."""
 
-    _probe: Optional[Probe] = None  # of those batches
+    _probe: Probe | None = None  # of those batches
     _job_ranks = 1
-    _diloco: Optional[dict] = None
+    _diloco: dict | None = None
     _is_former = False  # whether the job is of 0.10.0 or earlier, and keeps its results
 
     @property

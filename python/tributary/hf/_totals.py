@@ -4,7 +4,7 @@ A step weights each rank's loss by its share of that step's tokens, which runnin
 notes have a row for each of its last steps, and the leader reads them before they are dropped.
 """
 
-from typing import Any, NamedTuple, Optional
+from typing import Any, NamedTuple
 
 from .._frameworks.job_state import Pushed
 
@@ -53,7 +53,7 @@ class Totals:
         self._latest: dict[int, Row] = {}
 
     @property
-    def mean_loss(self) -> Optional[float]:
+    def mean_loss(self) -> float | None:
         """The mean over all steps, if there were any. As under DDP, those after the last log cover only rank 0."""
         return (float(self._sum) + self._gap) / self._steps if self._steps else None
 

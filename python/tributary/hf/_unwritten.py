@@ -7,7 +7,7 @@ calls the hooks that ask who leads, each with the state of that moment. Then it 
 import contextlib
 import copy
 import functools
-from typing import Any, Callable, ContextManager, Iterator, NamedTuple, Optional
+from typing import Any, Callable, ContextManager, Iterator, NamedTuple
 
 import torch
 
@@ -30,7 +30,7 @@ class _Moment(NamedTuple):
     control: Any
     callbacks: Texts
     is_training: bool
-    restore_store: Optional[Callable[[], None]]
+    restore_store: Callable[[], None] | None
 
 
 class Unwritten:
@@ -41,7 +41,7 @@ class Unwritten:
         self._model = model
         self._callbacks = callbacks
         self._moments: list[_Moment] = []
-        self._before: Optional[Texts] = None  # the callbacks' state before that end, unless this process has led it
+        self._before: Texts | None = None  # the callbacks' state before that end, unless this process has led it
         self._has_lead = False
         self._asks: dict[tuple[int, str], tuple[Any, bool]] = {}  # by the id of a callback, which it keeps, and event
 
@@ -96,7 +96,7 @@ class Unwritten:
         """Is called when the leader has written everything."""
         self._moments = []
 
-    def write(self, of_leader: Optional[Texts], save: Callable[[], None]) -> None:
+    def write(self, of_leader: Texts | None, save: Callable[[], None]) -> None:
         """Repeats the moments. `of_leader` is the callbacks' state that the last leader had before them.
 
         The attributes that this process has not changed since may be those that only a leader changes. They continue

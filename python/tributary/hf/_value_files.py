@@ -4,7 +4,7 @@ import hashlib
 import os
 import pathlib
 import shutil
-from typing import Iterable, Iterator, Optional
+from typing import Iterable, Iterator
 
 from .._frameworks.mirror import Mirror
 
@@ -43,7 +43,7 @@ class ValueFiles:
         self._texts[name] = text
         return name
 
-    def read(self, name: str, waits: bool) -> Optional[str]:
+    def read(self, name: str, waits: bool) -> str | None:
         """Returns a text from memory, this disk or another process. It is None if none of them has it."""
         path = self._folder / name
         if name not in self._texts and (path.is_file() or self._restore(name, waits)):
@@ -54,20 +54,20 @@ class ValueFiles:
         self._folder.mkdir(parents=True, exist_ok=True)
         return self._mirror.restore(f"value {name}", 1, str(self._folder / name), waits)
 
-    def _bases(self, texts: Iterable[Optional[str]], known: set[str]) -> Iterator[str]:
+    def _bases(self, texts: Iterable[str | None], known: set[str]) -> Iterator[str]:
         """Yields the names that some texts need, up to known or lost ones."""
         for text in texts:
             while (name := split(text or "")[0]) not in ("", FIRST) and name not in known:
                 if text := self.read(name, waits=False):
                     yield name
 
-    def write(self, texts: Iterable[Optional[str]], everywhere: bool = False) -> None:
+    def write(self, texts: Iterable[str | None], everywhere: bool = False) -> None:
         """Gives this disk and two others, or all, the files that some texts need. Only the leader calls it."""
         for name in list(self._bases(texts, set() if everywhere else self._written)):
             self._mirror.keep(f"value {name}", 1, self._write(name), everywhere)
             self._written.add(name)
 
-    def fetch(self, texts: Iterable[Optional[str]]) -> None:
+    def fetch(self, texts: Iterable[str | None]) -> None:
         """Gives this disk the files that another process's texts need, for a later launch."""
         for name in self._bases(texts, set()):
             self._write(name)

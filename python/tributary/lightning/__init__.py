@@ -4,7 +4,7 @@
 It works with `lightning.pytorch` and with `pytorch_lightning`, and imports neither.
 """
 
-from typing import Any, Optional, TypeVar
+from typing import Any, TypeVar
 
 from .._base.arguments import job_name
 from ..errors import Invalid
@@ -18,10 +18,10 @@ T = TypeVar("T")
 
 def adopt(
     trainer: T,
-    job: Optional[str] = None,
+    job: str | None = None,
     *,
-    ranks: Optional[int] = None,
-    seed: Optional[int] = None,
+    ranks: int | None = None,
+    seed: int | None = None,
     divide_evaluation: bool = False,
     **options: Any,
 ) -> T:
@@ -64,7 +64,7 @@ def client(
     loader: Any,
     val_loader: Any = None,
     *,
-    steps: Optional[int] = None,
+    steps: int | None = None,
     keep_optimizer: bool = False,
 ) -> Client:
     """Turns a plain Lightning `Trainer` with its module and data into a federated client.

@@ -8,7 +8,7 @@ import dis
 import inspect
 import operator
 import textwrap
-from typing import Any, Iterable, Optional
+from typing import Any, Iterable
 
 import torch
 
@@ -133,7 +133,7 @@ class Attributes:
         is_guard = type(x) is bool and name in self._guards
         return _is_value(x) and not is_guard and not (id(owner) in self._flat and type(x) in CONTAINERS)
 
-    def values(self, keys: Optional[Iterable[str]] = None) -> dict[str, Any]:
+    def values(self, keys: Iterable[str] | None = None) -> dict[str, Any]:
         """Returns copies of the present values."""
         found = ((key, self._get(key)) for key in (self.places if keys is None else keys))
         return {key: _copy(x) for key, x in found if x is not ABSENT and self._counts(key, x)}
@@ -165,7 +165,7 @@ class Attributes:
             room -= len(texts[key])
         return texts
 
-    def load(self, texts: dict[str, str], device: torch.device, keys: Optional[set[str]] = None) -> None:
+    def load(self, texts: dict[str, str], device: torch.device, keys: set[str] | None = None) -> None:
         """Returns to a result of `state_dict`, or only does so for some keys."""
         values = {key: x for key, x in self._first.items() if key not in texts}
         values.update({key: from_text(text, device) for key, text in texts.items() if text})

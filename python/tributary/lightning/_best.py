@@ -2,7 +2,7 @@
 
 import itertools
 import os
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 from .._frameworks.best_place import BestPlace
 from .._frameworks.mirror import Mirror
@@ -46,7 +46,7 @@ class BestCheckpoints:
         self._places = {path: BestPlace(*place) for path, place in saved.items()}
         self._saved_at.clear()
 
-    def _place_of(self, path: str) -> Optional[BestPlace]:
+    def _place_of(self, path: str) -> BestPlace | None:
         """Also finds the place of a path that has moved to this process's folder."""
         alike = (x for other, x in self._places.items() if os.path.basename(other) == os.path.basename(path))
         return self._places.get(path) or next(alike, None)

@@ -8,7 +8,7 @@ import copy
 import functools
 import importlib
 import math
-from typing import Any, Optional
+from typing import Any
 
 import torch
 from torch.utils.data import DataLoader, IterableDataset
@@ -23,7 +23,7 @@ class Client(TrainerClient):
     """See `tributary.lightning.client`."""
 
     def __init__(
-        self, trainer: Any, module: Any, loader: Any, val_loader: Any, steps: Optional[int], keep_optimizer: bool
+        self, trainer: Any, module: Any, loader: Any, val_loader: Any, steps: int | None, keep_optimizer: bool
     ) -> None:
         _check(trainer, module, loader, val_loader, steps)
         super().__init__(module, val_loader is not None, steps, keep_optimizer)
@@ -128,7 +128,7 @@ class _Round:
             self.metrics["loss"] = total / count
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _callback_class(lightning: Any) -> Any:
     return type("FederatedRound", (_Round, lightning.Callback), {})
 
@@ -173,7 +173,7 @@ def _begin_at(trainer: Any, epoch: int, step: int) -> None:
     loop.epoch_loop._batches_that_stepped = step  # Loggers count by it.
 
 
-def _check(trainer: Any, module: Any, loader: Any, val_loader: Any, steps: Optional[int]) -> None:
+def _check(trainer: Any, module: Any, loader: Any, val_loader: Any, steps: int | None) -> None:
     if not hasattr(trainer, "fit_loop") or not isinstance(module, _package(trainer).LightningModule):
         raise TypeError(
             "client() wants a Trainer and a LightningModule, as in client(Trainer(max_epochs=1), module, loader)"

@@ -31,7 +31,7 @@ def _combined_attributes(owner: Any) -> list[str]:
         return []
     try:
         source = inspect.getsource(hook)
-    except (OSError, TypeError):
+    except OSError, TypeError:
         return []
     return re.findall(r"\bself\.(\w+)", source) if COMBINES.search(source) else []
 

@@ -11,7 +11,7 @@ hooks before it computes the next step, and so knows which states no longer coun
 import contextlib
 import functools
 import sys
-from typing import Any, Callable, Iterator, NoReturn, Optional
+from typing import Any, Callable, Iterator, NoReturn
 
 from .._base.attributes import replacing
 from .._frameworks.job_state import JobState
@@ -53,8 +53,8 @@ class Figures:
         self._job = job
         self._epoch_steps = epoch_steps
         self._sums = LoggedSums(trainer)
-        self._metrics: Optional[RankMetrics] = None
-        self._collected: Optional[Collected] = None
+        self._metrics: RankMetrics | None = None
+        self._collected: Collected | None = None
         self._rank = 0  # whose figures are shown
         self._shown_at = -1  # the step before which they are that rank's
         self._in_batch = False  # whether they may have updates that the job lacks
@@ -320,7 +320,7 @@ class Figures:
                 self.complete()
         own()
 
-    def _states_of_all(self, name: str) -> Optional[dict]:
+    def _states_of_all(self, name: str) -> dict | None:
         """Returns the combined states of a metric, or None if some could not travel."""
         metric = self.metrics.by_name[name]
         others = (self._continued(saved)["metrics"].get(name, (0, metric._defaults)) for saved in self._of_ranks())

@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from typing import Any, Optional
+from typing import Any
 
 from .._launch.job_queries import Description
 
@@ -17,7 +17,7 @@ def state_file(folder: str, job: str, submission: str) -> str:
     return os.path.join(folder, f".tributary-{job}-{submission}.state")
 
 
-def job_folder(trainer: Any, job: str, found: Optional[Description]) -> str:
+def job_folder(trainer: Any, job: str, found: Description | None) -> str:
     """Returns the folder of the script that created the job, unless its files have moved to this script's."""
     own = own_folder(trainer)
     if found is None or not found.folder or os.path.exists(state_file(own, job, found.submission)):
@@ -27,6 +27,6 @@ def job_folder(trainer: Any, job: str, found: Optional[Description]) -> str:
     return found.folder if os.access(found.folder, os.W_OK) else own
 
 
-def setup_folder(trainer: Any, job: str, found: Optional[Description]) -> str:
+def setup_folder(trainer: Any, job: str, found: Description | None) -> str:
     """Returns the folder in which processes wait for their launcher's first one, before the job need exist."""
     return os.environ.get("TRIBUTARY_RUN_FOLDER") or job_folder(trainer, job, found)

@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import torch
 
@@ -85,7 +85,7 @@ def _pick(x: object, names: tuple[str, ...]) -> dict:
 
 
 @contextlib.contextmanager
-def without_trace(model: torch.nn.Module, loop: Optional[Loop]) -> Iterator[None]:
+def without_trace(model: torch.nn.Module, loop: Loop | None) -> Iterator[None]:
     """Undoes what batches in the block do to the gradients, the buffers and the state in `store=`."""
     buffers = {name: t.detach().clone() for name, t in model.named_buffers()}
     with contextlib.nullcontext() if loop is None else loop.without_trace():

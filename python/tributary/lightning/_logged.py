@@ -1,6 +1,6 @@
 """Repeats the calls of `self.log` of a divided evaluation. Every process logs every batch, so this must be quick."""
 
-from typing import Any, NamedTuple, Optional
+from typing import Any, NamedTuple
 
 import torch
 
@@ -61,7 +61,7 @@ class LoggedValues:
             self._module.log(name, value, *args, **options)
         return updates
 
-    def _repeat(self, first: _Update, value: Any, batch_size: Optional[int]) -> None:
+    def _repeat(self, first: _Update, value: Any, batch_size: int | None) -> None:
         if type(value) is torch.Tensor:
             value = value.squeeze()
         elif type(value) in (int, float):

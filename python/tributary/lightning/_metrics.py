@@ -4,7 +4,7 @@ import contextlib
 import functools
 import operator
 import sys
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 
@@ -15,7 +15,7 @@ from .._evaluation.undivided import Undivided
 MERGES: dict[str, Callable] = {"dim_zero_sum": torch.add, "dim_zero_max": torch.maximum, "dim_zero_min": torch.minimum}
 
 
-def _merge_of(metric: Any, state: str) -> Optional[Callable]:
+def _merge_of(metric: Any, state: str) -> Callable | None:
     default = metric._defaults[state]
     if isinstance(default, list):
         return operator.add
@@ -94,7 +94,9 @@ class Metrics:
 
 
 def _emptied(metric: Any) -> contextlib.AbstractContextManager:
-    empty = {name: [] if isinstance(x, list) else x.clone().to(metric.device) for name, x in metric._defaults.items()}
+    empty: dict[str, Any] = {
+        name: [] if isinstance(x, list) else x.clone().to(metric.device) for name, x in metric._defaults.items()
+    }
     return replacing(metric, _update_count=0, _computed=None, _forward_cache=None, **empty)
 
 

@@ -4,7 +4,7 @@ import contextlib
 import csv
 import functools
 import os
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 
@@ -79,7 +79,7 @@ class Outputs:
         for i in range(len(self._csv_loggers)):  # If the script runs here once more, it continues them.
             self._mirror.restore(f"log {i}", 0, f"{hidden}.log-{i}", waits=False)
 
-    def take_over(self, step: int, saved: Optional[dict], cuts_logs: bool) -> list[Any]:
+    def take_over(self, step: int, saved: dict | None, cuts_logs: bool) -> list[Any]:
         """Continues from a result of `save`, and returns the loggers whose file it has not continued."""
         self._files = self._records.read()
         self._records.take_over(step, self._files)
@@ -96,7 +96,7 @@ class Outputs:
             self._note(logger.log_dir)
             self._rows[id(logger)] = 0 if logger._experiment is None else len(_read_log(_file_of(logger))[1:])
 
-    def _note(self, path: str, step: Optional[int] = None) -> None:
+    def _note(self, path: str, step: int | None = None) -> None:
         self._files.append([os.path.abspath(path), self._trainer.global_step if step is None else step])
         self._records.save(self._trainer.global_step, self._files)
 
@@ -169,7 +169,7 @@ class Outputs:
         is_repeated = trainer.global_step in self._steps_of(filepath)
         return not is_repeated or any(filepath in paths for paths in kept)
 
-    def earlier_optimizer_state(self) -> Optional[dict]:
+    def earlier_optimizer_state(self) -> dict | None:
         """Returns the optimizer's state in a checkpoint that an earlier leader has written at the present step."""
         step = self._trainer.global_step
         for path in {path for path, at in self._files if at == step and os.path.isfile(path)}:

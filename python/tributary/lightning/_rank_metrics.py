@@ -1,7 +1,7 @@
 """Keeps the states of the torchmetrics that training batches update apart by rank, and combines them as DDP does."""
 
 import sys
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import torch
 
@@ -10,7 +10,7 @@ from ._sums import portable
 MOST_BYTES = 384 << 10  # of one rank. In base64 and beside the other notes, they stay within the 1 MiB of a head.
 
 # By the name of a metric: its number of updates, and its states. Those are None if they cannot travel.
-States = dict[str, tuple[int, Optional[dict]]]
+States = dict[str, tuple[int, dict | None]]
 
 
 def _modules_of(label: str, owner: Any) -> Iterator[tuple[str, torch.nn.Module]]:
@@ -28,7 +28,7 @@ def _is_cat(metric: Any, state: str) -> bool:
     return getattr(metric._reductions[state], "__name__", "") == "dim_zero_cat"
 
 
-def _states_of(metric: Any) -> Optional[dict]:
+def _states_of(metric: Any) -> dict | None:
     states = metric.metric_state
     for name, x in states.items():
         if not all(isinstance(t, torch.Tensor) for t in _tensors_in(x)):

@@ -15,7 +15,7 @@ import importlib
 import itertools
 import re
 import sys
-from typing import Any, Callable, ContextManager, Iterator, Optional
+from typing import Any, Callable, ContextManager, Iterator
 
 import torch
 
@@ -45,7 +45,7 @@ class RankedLoop:
         ranks: Callable[[], int],
         as_rank: Callable[[int], ContextManager],
         others: dict[str, list[float]],
-        divided: Optional[DividedLoop],
+        divided: DividedLoop | None,
     ) -> None:
         """`others` gets the figures of the ranks from 1 on, for each name that is logged without `sync_dist`."""
         self._loop = loop

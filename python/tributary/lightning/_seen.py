@@ -12,7 +12,7 @@ import contextlib
 import dataclasses
 import functools
 import sys
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import torch
 
@@ -35,9 +35,9 @@ Calls = list[tuple[tuple, dict]]
 class _Effects:
     """What one call of a hook has done."""
 
-    before: Optional[str]  # the state of its callback, or None if that is large or no plain data
-    score: Optional[float]  # that an EarlyStopping has monitored
-    after: Optional[str] = None
+    before: str | None  # the state of its callback, or None if that is large or no plain data
+    score: float | None  # that an EarlyStopping has monitored
+    after: str | None = None
     stops: bool = False
     logs: Calls = dataclasses.field(default_factory=list)
     saves: Calls = dataclasses.field(default_factory=list)
@@ -105,12 +105,12 @@ class SeenHooks:
                 if callable(method) and not is_library(getattr(method, "__module__", None) or ""):
                     yield f"{label}.{hook}", owner, hook
 
-    def _state_of(self, owner: Any) -> Optional[str]:
+    def _state_of(self, owner: Any) -> str | None:
         if owner is self._trainer.lightning_module:  # A takeover leaves the module as it is.
             return ""
         return self._states.texts({owner.state_key: owner.state_dict}).get(owner.state_key)
 
-    def _score_of(self, owner: Any) -> Optional[float]:
+    def _score_of(self, owner: Any) -> float | None:
         if not isinstance(owner, self._kinds.EarlyStopping):
             return None
         score = self._trainer.callback_metrics.get(owner.monitor)

@@ -4,7 +4,7 @@ import contextlib
 import copy
 import io
 import os
-from typing import Any, Callable, Iterator, Optional, Union
+from typing import Any, Callable, Iterator
 
 import torch
 
@@ -187,7 +187,7 @@ class SharedState:
         places = {"cwd": os.getcwd(), "callbacks": checkpoints, "outputs": outputs}
         self._write({"step": -1, "epoch_ends": False, "plateaus": [], "rates": [], **places})
 
-    def restore_beginning(self) -> Optional[dict]:
+    def restore_beginning(self) -> dict | None:
         """Takes the checkpoints' folders from an earlier `create`, and returns its `outputs`. 0.9.0 wrote neither."""
         state = self._read(-1)
         if state is None:
@@ -261,7 +261,7 @@ class SharedState:
             self._schedules.load_plateaus(state, state["step"])
             self._schedules.move(step)
 
-    def _read(self, step: int) -> Optional[dict]:
+    def _read(self, step: int) -> dict | None:
         """Returns the last state that was written until a step, or None if it is gone."""
         return next(self._states_until(step), None)
 
@@ -283,7 +283,7 @@ class SharedState:
         return sorted(files, key=lambda file: (file[0]["step"], file[0]["epoch_ends"]), reverse=True)
 
 
-def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> None:
+def load_checkpoint_state(callback: Any, saved: dict, cwd: str | None) -> None:
     """Loads the state of a ModelCheckpoint that a process with the working directory `cwd` has saved."""
     saved = _seen_from_here(saved, cwd)
     folder = str(saved["dirpath"])
@@ -294,7 +294,7 @@ def load_checkpoint_state(callback: Any, saved: dict, cwd: Optional[str]) -> Non
     callback.load_state_dict({**saved, "dirpath": callback.dirpath})
 
 
-def _seen_from_here(saved: dict, cwd: Optional[str]) -> dict:
+def _seen_from_here(saved: dict, cwd: str | None) -> dict:
     """Returns a ModelCheckpoint's state with paths that hold here, if its writer had another working directory."""
     if cwd is None or cwd == os.getcwd() or not os.path.isdir(cwd) or "://" in str(saved["dirpath"]):
         return saved
@@ -307,6 +307,6 @@ def _with_paths(saved: dict, change: Callable[[str], str]) -> dict:
     return {**saved, **paths, "best_k_models": best}
 
 
-def _load(file: Union[str, io.BytesIO]) -> dict:
+def _load(file: str | io.BytesIO) -> dict:
     # As Lightning reads its own checkpoints.
     return dict(torch.load(file, map_location="cpu", weights_only=False))

@@ -7,7 +7,7 @@ an epoch run once in a process, so they cannot steer each rank by its own figure
 import contextlib
 import dis
 import functools
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 from .._base.attributes import replacing
 from .._base.inspection import attributes_of
@@ -71,8 +71,8 @@ class _Call:
     def __init__(self, hook: str) -> None:
         self.hook = hook
         self.names: set[str] = set()
-        self.steering: Optional[dict] = None  # at the first read
-        self.early: Optional[tuple[str, object]] = None  # the first incomplete figure, and the trainer's state then
+        self.steering: dict | None = None  # at the first read
+        self.early: tuple[str, object] | None = None  # the first incomplete figure, and the trainer's state then
 
 
 class Steering:
@@ -95,7 +95,7 @@ class Steering:
         self._states = states
         self._refuse = functools.partial(refuse, "one-process")
         self._refuse_gradient = functools.partial(refuse, "gradient-edit")
-        self._calls: list[Optional[_Call]] = [None]
+        self._calls: list[_Call | None] = [None]
         module = trainer.lightning_module
         code = reached([module, *module.modules()], ("training_step", "forward"))
         names = code.operands("LOAD_ATTR") - code.operands("STORE_ATTR")

@@ -1,6 +1,6 @@
 """Gives a process the state of the job's last leader after a takeover, a rollback or a resume."""
 
-from typing import Any, Optional
+from typing import Any
 
 from .._frameworks.csv_logs import begin_new_versions
 from .._frameworks.job_state import JobState
@@ -45,7 +45,7 @@ class Succession:
         self._has_led = False
         self._has_pushed = False
         self._is_stale = False
-        self.owed: Optional[dict] = None
+        self.owed: dict | None = None
 
     def _save(self) -> dict:
         return {
@@ -160,7 +160,7 @@ class Succession:
         self._shared.create(self._initial["outputs"])
         self._has_led = True
 
-    def _take_outputs(self, saved: Optional[dict], step: int) -> None:
+    def _take_outputs(self, saved: dict | None, step: int) -> None:
         # The log of a job that had finished may have later rows, such as those of a test.
         others = self.outputs.take_over(step, saved and saved["outputs"], cuts_logs=not self.is_extended)
         if not self._has_led:

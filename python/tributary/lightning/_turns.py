@@ -7,7 +7,7 @@ its rank, in that rank's notes.
 
 import contextlib
 import importlib
-from typing import Any, Iterator, NamedTuple, Optional
+from typing import Any, Iterator, NamedTuple
 
 from .._base.findings import Refusals
 from .._base.guard import guarded
@@ -32,7 +32,7 @@ class _State(NamedTuple):
 
 class _Turn(NamedTuple):
     rank: int
-    state: Optional[_State]
+    state: _State | None
     ending: tuple = ()  # the outputs and the batch
 
 
@@ -53,11 +53,11 @@ class Turns:
         self._pushed: list = [-1, {}]  # the step and the attributes of the last push
         self._ended: list = [-1, {}]  # the same, before the hooks that have ended the last step
         self._small = SmallStates()
-        self._begun: Optional[_State] = None
+        self._begun: _State | None = None
         self._metrics: dict = {}  # that callbacks could read when the step began
-        self._first: Optional[_Turn] = None
+        self._first: _Turn | None = None
         self._rank = 0
-        self._large: Optional[dict[str, Prints]] = None  # of the states that the job lacks
+        self._large: dict[str, Prints] | None = None  # of the states that the job lacks
         self._steps = 0
 
     def forget(self) -> None:
@@ -173,7 +173,7 @@ class Turns:
     def _save(self) -> _State:
         return _State(self.states(), self.attributes.values())
 
-    def _load(self, state: Optional[_State]) -> None:
+    def _load(self, state: _State | None) -> None:
         if state is not None:
             now = self.states()
             for key in (key for key, text in state.callbacks.items() if text != now.get(key)):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional
+from typing import TYPE_CHECKING, Any, Callable, Iterator
 
 from ..._base.guard import guarded_block
 from ..._base.once import WarnOnce
@@ -27,7 +27,7 @@ class Examiner:
     """
 
     def __init__(self, make_client: Callable[[int], Any], noun: str) -> None:
-        self.argument: Optional[str] = None
+        self.argument: str | None = None
         self._make_client = make_client
         self._noun = noun
         self._warn = WarnOnce()

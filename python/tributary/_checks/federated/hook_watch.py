@@ -1,6 +1,6 @@
 """Notices hooks that change variables of the script which the clients use, and of which their processes have copies."""
 
-from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional
+from typing import TYPE_CHECKING, Any, Callable, Iterator
 
 from ..._base.guard import guarded_block
 from ..._base.once import WarnOnce
@@ -20,7 +20,7 @@ class HookWatch:
     def __init__(self, make_client: Callable[[int], Any], argument: str) -> None:
         self._make_client = make_client
         self._argument = argument
-        self._round: Optional[int] = None
+        self._round: int | None = None
         self._warn = WarnOnce()
         self._code = UserCode(make_client)
 

@@ -1,6 +1,6 @@
 """Notices a client that keeps state on itself. A site keeps that object, and a simulation makes a new one."""
 
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 
 from .values import ARRAY, SCHEDULE, Fingerprint
 from .variables import Exchanged, Place, Variables
@@ -32,7 +32,7 @@ class Call(NamedTuple):
         return self._replace(changes=lost | self.changes)
 
 
-def lost_between(first: Call, second: Call) -> Optional[str]:
+def lost_between(first: Call, second: Call) -> str | None:
     """Names a value that two calls of one client have both changed, and that the second did not get from the first."""
     for place, now in second.changes.items():
         left = first.changes.get(place)
@@ -44,7 +44,7 @@ def lost_between(first: Call, second: Call) -> Optional[str]:
     return None
 
 
-def _is_kept(left: Fingerprint, found: Optional[Fingerprint]) -> bool:
+def _is_kept(left: Fingerprint, found: Fingerprint | None) -> bool:
     if found is None:
         return False
     array = left.array and left.array()

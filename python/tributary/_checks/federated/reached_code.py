@@ -8,7 +8,7 @@ import dis
 import re
 import types
 import zlib
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 from ..._base.script_files import UserCode
 from .variables import LARGE_ITEMS, Place, Variables, _Search
@@ -69,7 +69,7 @@ class _CodeSearch(_Search):
 
     _as_stored = True
 
-    def __init__(self, code: UserCode, functions: dict[str, set[str]], settings: Optional[dict[str, set[str]]]) -> None:
+    def __init__(self, code: UserCode, functions: dict[str, set[str]], settings: dict[str, set[str]] | None) -> None:
         super().__init__(Variables(None, ""), -1, True, LARGE_ITEMS, code)
         self._words.update(("configure", "aggregate", "after_round"))
         self._functions = functions

@@ -5,7 +5,7 @@ import contextlib
 import contextvars
 import random
 import threading
-from typing import Any, Callable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterator, Sequence
 
 import numpy as np
 
@@ -15,7 +15,7 @@ SEARCHED = 1 << 22  # the 32-bit words that a call may draw after it has set a s
 
 State = tuple[bytes, int]  # the words of a Mersenne Twister, and its position
 
-_current: contextvars.ContextVar[Optional["SeedWatch"]] = contextvars.ContextVar("seed_watch", default=None)
+_current: contextvars.ContextVar["SeedWatch" | None] = contextvars.ContextVar("seed_watch", default=None)
 _secret: collections.deque[int] = collections.deque(maxlen=4096)  # Sites in threads share torch's generators.
 
 
@@ -24,8 +24,8 @@ class SeedWatch:
 
     def __init__(self) -> None:
         self._of_torch: Sequence[Any] = ()
-        self._before: dict[str, Optional[State]] = {}  # the states that calls of `seed` have replaced, by module
-        self._replaced: Optional[str] = None
+        self._before: dict[str, State | None] = {}  # the states that calls of `seed` have replaced, by module
+        self._replaced: str | None = None
 
     def note_secret(self, of_torch: Sequence[Any]) -> None:
         """Takes torch's generators, which have just got secret seeds."""
@@ -66,7 +66,7 @@ class SeedWatch:
 
 
 @contextlib.contextmanager
-def _as_current(watch: Optional[SeedWatch]) -> Iterator[None]:
+def _as_current(watch: SeedWatch | None) -> Iterator[None]:
     token = _current.set(watch)
     try:
         yield
@@ -113,12 +113,12 @@ def _python_state() -> State:
     return np.array(key, np.uint32).tobytes(), position
 
 
-def _numpy_state() -> Optional[State]:
+def _numpy_state() -> State | None:
     state: Any = np.random.get_state(legacy=False)
     return (state["state"]["key"].tobytes(), state["state"]["pos"]) if state["bit_generator"] == "MT19937" else None
 
 
-def _continues(before: Optional[State], after: Optional[State]) -> bool:
+def _continues(before: State | None, after: State | None) -> bool:
     """Reports whether the Mersenne Twister reaches the state `after` by drawing from the state `before`."""
     if before is None or after is None:
         return False
@@ -132,7 +132,7 @@ def _next_words(state: State, count: int) -> bytes:
     return twister.random_raw(count).astype(np.uint32).tobytes()
 
 
-_TWISTERS: dict[str, tuple[Any, Callable[[], Optional[State]]]] = {
+_TWISTERS: dict[str, tuple[Any, Callable[[], State | None]]] = {
     "random": (random, _python_state),
     "numpy.random": (np.random, _numpy_state),
 }

@@ -4,7 +4,7 @@ import random
 import sys
 import weakref
 import zlib
-from typing import Any, NamedTuple, Optional
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -27,7 +27,7 @@ class Fingerprint(NamedTuple):
     kind: str
     digest: Any
     shape: tuple = ()
-    array: Optional[weakref.ref] = None
+    array: weakref.ref | None = None
     address: int = 0  # of an array's first element, which tells a view from a copy
 
     @property
@@ -35,7 +35,7 @@ class Fingerprint(NamedTuple):
         return int(np.prod(self.shape))
 
 
-def fingerprint(x: Any) -> Optional[Fingerprint]:
+def fingerprint(x: Any) -> Fingerprint | None:
     """Returns the fingerprint of a number, a string, an array, a tensor or a random generator, and otherwise None."""
     kind = type(x)
     if kind is int:
@@ -62,7 +62,7 @@ def fingerprint(x: Any) -> Optional[Fingerprint]:
     return None
 
 
-def _of_tensor(torch: Any, t: Any) -> Optional[Fingerprint]:
+def _of_tensor(torch: Any, t: Any) -> Fingerprint | None:
     is_dense = t.layout == torch.strided and not (t.is_meta or t.is_quantized or t.is_nested or t.is_complex())
     if not is_dense or t.grad_fn is not None:  # The result of a computation is no state.
         return None

@@ -11,7 +11,7 @@ import functools
 import itertools
 import sys
 import types
-from typing import Any, Iterable, NamedTuple, Optional
+from typing import Any, Iterable, NamedTuple
 
 from ..._base.inspection import attributes_of, is_torch_client, words_in
 from ..._base.reach import Reach, existing, globals_of, modules_of, own_variables
@@ -55,7 +55,7 @@ class Variables:
         client: int = -1,
         through_code: bool = False,
         large_items: int = LARGE_ITEMS,
-        code: Optional[UserCode] = None,
+        code: UserCode | None = None,
     ) -> None:
         self.found: dict[Place, Fingerprint] = {}
         self.optimizers: list[Any] = []
@@ -272,7 +272,7 @@ class _Search:
 
     def _enter_torch(self, x: Any, place: Place) -> bool:
         """Enters a module, an optimizer or a scheduler, and reports whether x is one."""
-        torch: Optional[Any] = sys.modules.get("torch")
+        torch: Any | None = sys.modules.get("torch")
         attributes = attributes_of(x)
         if torch and issubclass(type(x), torch.nn.Module):
             inside = place._replace(model=place.model or f"{place.scope} {place.path}")

@@ -3,7 +3,7 @@
 import functools
 import inspect
 import types
-from typing import Any, Iterable, Iterator, Optional, Sequence
+from typing import Any, Iterable, Iterator, Sequence
 
 import torch
 
@@ -21,7 +21,7 @@ class OwnCode:
         self._watched = [(o, cls, _methods_of_step(cls)) for o, cls in zip(optimizers, classes)]
         self._harmless: dict[int, object] = {}  # the functions that have passed, by id
 
-    def find(self, result: torch.optim.Optimizer) -> Optional[str]:
+    def find(self, result: torch.optim.Optimizer) -> str | None:
         """Says which code does not run as it would in torch, or returns None. `result` is that of `wrap`."""
         for optimizer, cls, methods in self._watched:
             name = type(optimizer).__name__
@@ -36,7 +36,7 @@ class OwnCode:
                 return f"the step hook {_name(hook)} is not run on the mean gradient, but around each rank's push"
         return None
 
-    def _is_own(self, function: Any, cls: Optional[type] = None) -> bool:
+    def _is_own(self, function: Any, cls: type | None = None) -> bool:
         """Reports whether a function, or one that it wraps, is from neither a known package nor that of `cls`."""
         function = getattr(function, "__func__", function)
         if id(function) in self._harmless:

@@ -6,7 +6,7 @@ comes if no known scheduler explains why a restarted process's first rate moves 
 """
 
 import math
-from typing import Callable, Optional
+from typing import Callable
 
 from ..._base.guard import guarded
 from ..._loop.member import Member
@@ -112,7 +112,7 @@ class RateCheck:
             )
 
 
-def _differing(these: list[float], those: list[float], ignored: list[int]) -> Optional[tuple[float, float]]:
+def _differing(these: list[float], those: list[float], ignored: list[int]) -> tuple[float, float] | None:
     """Returns the rates of the group in which two lists differ most, or None if they differ only by rounding."""
     compared = [pair for i, pair in enumerate(zip(these, those)) if i not in ignored]
     pairs = [(a, b) for a, b in compared if not math.isclose(a, b, rel_tol=1e-6, abs_tol=1e-15)]

@@ -11,7 +11,7 @@ Rank 0 waits about 3 s, and the other ranks 30 s. If the halt follows the step, 
 """
 
 import time
-from typing import Callable, Optional, Sequence
+from typing import Callable, Sequence
 
 from ..._base.findings import Refusals
 from ...errors import Invalid
@@ -24,7 +24,7 @@ POLL = 0.01  # seconds
 DIVIDED = "the optimizer divides its state among the processes of a process group that the job does not know"
 UNDIVIDED = "keep the model in DistributedDataParallel over that group, or use an optimizer with an undivided state"
 
-Read = Callable[[int], Optional[Report]]  # returns a rank's report of the step, or None if the servers have none
+Read = Callable[[int], Report | None]  # returns a rank's report of the step, or None if the servers have none
 
 
 class SameState:
@@ -44,7 +44,7 @@ class SameState:
         self._pushed_at = 0.0
         self._commit_seconds = 0.0
 
-    def before_push(self, own: Report, is_replicated: bool, ranks: Sequence[int], read: Read) -> Optional[str]:
+    def before_push(self, own: Report, is_replicated: bool, ranks: Sequence[int], read: Read) -> str | None:
         """Returns why the job must halt instead of storing the shares of `ranks`, or None.
 
         `is_replicated` says that the processes of this worker should have the same state.
@@ -58,7 +58,7 @@ class SameState:
         self._pushed_at = time.monotonic()
         return None
 
-    def _await_other(self, ranks: Sequence[int], read: Read) -> Optional[Report]:
+    def _await_other(self, ranks: Sequence[int], read: Read) -> Report | None:
         others = self._others(ranks)
         seconds = (PATIENCE + self._commit_seconds) * (1 if 0 in ranks else OF_OTHERS) * 0.5**self._vain_waits
         deadline = time.monotonic() + seconds
@@ -71,7 +71,7 @@ class SameState:
             time.sleep(POLL)
         return None
 
-    def committed(self, own: Report, ranks: Sequence[int], read: Read) -> Optional[str]:
+    def committed(self, own: Report, ranks: Sequence[int], read: Read) -> str | None:
         """Refuses a divided state once a step has committed. Returns why the job must halt, or None."""
         self._commit_seconds = time.monotonic() - self._pushed_at
         if own.samples is not None:

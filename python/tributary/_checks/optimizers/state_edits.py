@@ -6,7 +6,7 @@ Changes of numbers, writes through `.data`, and changes in optimizers with `eval
 """
 
 import itertools
-from typing import Optional, Sequence
+from typing import Sequence
 
 import torch
 
@@ -31,7 +31,7 @@ class StateEdits:
         self._versions = []
 
     @guarded
-    def find_write(self) -> Optional[str]:
+    def find_write(self) -> str | None:
         """Is like `find` for tensors that have changed in place. Other ones may only have moved to another device."""
         for optimizer, versions in zip(self._optimizers, self._versions):
             now = _versions(optimizer)
@@ -40,7 +40,7 @@ class StateEdits:
         return None
 
     @guarded
-    def find(self) -> Optional[str]:
+    def find(self) -> str | None:
         """Returns the class of an optimizer whose state has changed since its last update, or None."""
         for optimizer, versions in zip(self._optimizers, self._versions):
             if _versions(optimizer) != versions:

@@ -4,7 +4,7 @@ import math
 import os
 import socket
 import zlib
-from typing import Iterable, Iterator, NamedTuple, Optional, Sequence
+from typing import Iterable, Iterator, NamedTuple, Sequence
 
 import torch
 
@@ -32,8 +32,8 @@ class Report(NamedTuple):
     layout: int  # a checksum of the sizes of the tensors
     not_finite: list[NotFinite]  # for each process of the worker
     processes: list[str]  # their names, if some value is not finite
-    weights: Optional[int] = None  # a checksum of samples of the new parameters, in the steps that are compared
-    samples: Optional[Outline] = None  # of the state, in these steps
+    weights: int | None = None  # a checksum of samples of the new parameters, in the steps that are compared
+    samples: Outline | None = None  # of the state, in these steps
     divided: bool = False  # the result of this worker's last comparison
 
     @staticmethod

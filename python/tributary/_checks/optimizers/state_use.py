@@ -6,7 +6,7 @@ That dict is empty or outdated, so a reset of the moments, as in ReLoRA, has no 
 import collections
 import os
 import sys
-from typing import Any, Callable, Optional, Sequence
+from typing import Any, Callable, Sequence
 
 import torch
 
@@ -27,7 +27,7 @@ def _noting_caller(method: Callable) -> Any:
 class WatchedState(collections.defaultdict):
     """An optimizer's `state` that remembers the first line outside of torch and the frameworks that has used it."""
 
-    used_at: Optional[str] = None
+    used_at: str | None = None
 
     __contains__ = _noting_caller(dict.__contains__)
     __delitem__ = _noting_caller(dict.__delitem__)
@@ -59,7 +59,7 @@ def unwatch_state(optimizer: Any) -> None:
         optimizer.state = collections.defaultdict(dict, optimizer.state)
 
 
-def find_state_use(optimizers: Sequence[torch.optim.Optimizer]) -> Optional[str]:
+def find_state_use(optimizers: Sequence[torch.optim.Optimizer]) -> str | None:
     """Says how the script has used the state of watched optimizers, or returns None."""
     for optimizer in optimizers:
         if not isinstance(optimizer.state, WatchedState):

@@ -140,7 +140,8 @@ class Changes(UnguardedCheck):
         cls = type(model)
         kinds: list[type] = [cls]
         if self._site.sharded:  # fully_shard makes a new subclass for each module.
-            kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__]
+            siblings: list[type] = cls.__bases__[-1].__subclasses__()
+            kinds = [k for k in siblings if k.__name__ == cls.__name__]
         twins = [m for m in instances_of(torch.nn.Module) if type(m) in kinds and id(m) not in known]
         parameters = [list(m.parameters()) for m in twins if "_modules" in vars(m)]
         watched = [own[i] for own in parameters if [p.shape for p in own] == shapes for i in ends]

@@ -1,6 +1,6 @@
 """The events of a training loop that a check can observe."""
 
-from typing import Any, Callable, Iterator, NamedTuple, Optional, SupportsFloat
+from typing import Any, Callable, Iterator, NamedTuple, SupportsFloat
 
 import torch
 
@@ -11,14 +11,14 @@ class Data(NamedTuple):
     """What a loader knows about a step."""
 
     batches: int  # of one process for one rank
-    size: Optional[int] = None  # of a batch; None if it varies, or is unknown
-    epoch_steps: Optional[float] = None
+    size: int | None = None  # of a batch; None if it varies, or is unknown
+    epoch_steps: float | None = None
 
 
 class Push(NamedTuple):
     """What step() is about to push beside the gradients."""
 
-    loss: Optional[SupportsFloat]
+    loss: SupportsFloat | None
     examples: float
     null: bool  # whether the step goes on without a gradient of this rank
 
@@ -45,7 +45,7 @@ class Check:
     def data_planned(self, describe: Callable[[], Data]) -> None:
         """A trainer is about to load batches. `describe` computes the data of the job's first step."""
 
-    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: str | None) -> None:
         """The loop has a new loader. `sampler` is the digest of its order, if the script chooses that."""
 
     def placed(self, devices: set[torch.device]) -> None:

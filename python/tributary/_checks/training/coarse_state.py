@@ -5,7 +5,7 @@ A state that only names the present file is an example. A restart within that fi
 
 import dataclasses
 import zlib
-from typing import Any, Optional
+from typing import Any
 
 import torch
 
@@ -27,10 +27,10 @@ ENOUGH = 100  # units in a row with a new state, after which a stream is taken t
 class _Stream:
     """What is known about the stream of one rank."""
 
-    state: Optional[int] = None  # the checksum of the state in the last push
-    batch: Optional[int] = None  # that of the first batch after the state was reached
+    state: int | None = None  # the checksum of the state in the last push
+    batch: int | None = None  # that of the first batch after the state was reached
     step: int = 0  # the step of that batch
-    other_step: Optional[int] = None  # a step that has got another batch from the same state
+    other_step: int | None = None  # a step that has got another batch from the same state
 
 
 class CoarseState(Check):
@@ -46,8 +46,8 @@ class CoarseState(Check):
         self._left = ENOUGH if description.recomputes else 0
         self._streams: dict[int, _Stream] = {}
         self._generators: list[Any] = []
-        self._fetching: Optional[_Stream] = None  # the stream whose next batch is compared
-        self._draws: Optional[States] = None  # the generators' states before that batch
+        self._fetching: _Stream | None = None  # the stream whose next batch is compared
+        self._draws: States | None = None  # the generators' states before that batch
 
     def placed(self, devices: set[torch.device]) -> None:
         self._generators = [g for g in generators(devices) if hasattr(g, "get_state")]

@@ -12,7 +12,7 @@ import logging
 import os
 import pathlib
 import signal
-from typing import Callable, Optional, SupportsFloat
+from typing import Callable, SupportsFloat
 
 from ..._loop.description import JobDescription
 from ..._loop.devices import kernels_are_deterministic
@@ -73,7 +73,7 @@ class Drill(UnguardedCheck):
         self._tables = description.tables
         self._rates = rates
         self._batches: list[Prints] = []  # of the present unit
-        self._compared: Optional[int] = None  # the step of a comparison that has yet to be reported
+        self._compared: int | None = None  # the step of a comparison that has yet to be reported
 
     def _file(self, *parts: object) -> pathlib.Path:
         return self._folder / ".".join(map(str, (self._member.job, *parts)))
@@ -141,7 +141,7 @@ class Drill(UnguardedCheck):
         if self._takeover.pending:
             self._takeover.before_push()
 
-    def _kill_or_compare(self, loss: Optional[SupportsFloat], null: bool) -> None:
+    def _kill_or_compare(self, loss: SupportsFloat | None, null: bool) -> None:
         """Ends the process at a step of the drill, unless it is a successor that has computed the same unit."""
         site = self._member.site
         step = self._due.step
@@ -163,7 +163,7 @@ class Drill(UnguardedCheck):
             self._fail(found)
         self._compared = step
 
-    def _describe(self, loss: Optional[SupportsFloat], null: bool) -> dict[str, Prints]:
+    def _describe(self, loss: SupportsFloat | None, null: bool) -> dict[str, Prints]:
         tensors = self._tensors
         tensors.find_buffers()
         gradients = prints_of({name: p.grad for name, p in tensors.named_parameters.items()})

@@ -1,7 +1,6 @@
 """Lets a follower find out whether it has the frozen weights of a job's creator, in any floating-point type."""
 
 import json
-from typing import Optional
 
 import torch
 
@@ -14,7 +13,7 @@ VALUES = 8  # of each tensor
 TOLERANCE = 0.02  # of the largest of them; bfloat16 rounds by a fifth of that
 
 
-def _sample(t: torch.Tensor) -> Optional[list[float]]:
+def _sample(t: torch.Tensor) -> list[float] | None:
     if is_sharded(t) or not can_sample(t) or not t.is_floating_point() or t.element_size() < 2 or not t.numel():
         return None
     return t.detach().reshape(-1)[:: max(1, t.numel() // VALUES)][:VALUES].float().tolist()
@@ -29,7 +28,7 @@ def frozen_samples(frozen: Named) -> dict[str, str]:
 
 
 @guarded
-def other_frozen(model: torch.nn.Module, samples: dict[str, str]) -> Optional[str]:
+def other_frozen(model: torch.nn.Module, samples: dict[str, str]) -> str | None:
     """Names a tensor of a model that differs from its sample. One that is absent or quantized is not compared."""
     mine = {own_name(name): t for name, t in model.named_parameters()}
     for name in sorted(name for name in samples.keys() & mine.keys() if samples[name].startswith("[")):

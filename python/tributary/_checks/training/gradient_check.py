@@ -8,7 +8,7 @@ import contextlib
 import functools
 import math
 import weakref
-from typing import Callable, NamedTuple, Optional
+from typing import Callable, NamedTuple
 
 import torch
 
@@ -45,8 +45,8 @@ class GradientCheck(Check):
         self._parameters = parameters if has_mean and member.kind.runs_backward and not is_allowed else {}
         self._units_left = math.inf if description.changes.gradients else UNITS
         self._edits: dict[str, Edits] = {}
-        self._reached: dict[str, Optional[_Stamp]] = {}  # the gradients as the running backward pass found them
-        self._left: dict[str, tuple[Optional[_Stamp], Summary]] = {}  # the gradients after the last pass
+        self._reached: dict[str, _Stamp | None] = {}  # the gradients as the running backward pass found them
+        self._left: dict[str, tuple[_Stamp | None, Summary]] = {}  # the gradients after the last pass
         self._hooks = [
             register_hook(p, functools.partial(_hook, weakref.ref(self), name)) for name, p in self._parameters.items()
         ]
@@ -89,7 +89,7 @@ class GradientCheck(Check):
                 member.refuse(FINDING, text)
             member.warn.about(FINDING, "%s", text)
 
-    def _find_changed(self) -> Optional[str]:
+    def _find_changed(self) -> str | None:
         """Returns the name of a gradient whose change does not commute with the mean."""
         grads = {name: grad for name in self._left if (grad := self._parameters[name].grad) is not None}
         if not grads:
@@ -115,7 +115,7 @@ class GradientCheck(Check):
             self._hooks.pop().remove()
 
 
-def _stamp(grad: Optional[torch.Tensor], earlier: int = 0) -> Optional[_Stamp]:
+def _stamp(grad: torch.Tensor | None, earlier: int = 0) -> _Stamp | None:
     """Returns the stamp that a gradient had a number of writes ago."""
     return None if grad is None else _Stamp(id(grad), grad._version - earlier)
 

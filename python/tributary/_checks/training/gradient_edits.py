@@ -1,7 +1,7 @@
 """Tells the changes of a gradient that commute with the mean over the ranks, a mask and a fixed factor, from others."""
 
 import math
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 
 import torch
 
@@ -29,8 +29,8 @@ class Edits:
     """Follows the changes of one tensor's gradient from unit to unit."""
 
     def __init__(self) -> None:
-        self._factor: Optional[float] = None
-        self._mask: Optional[torch.Tensor] = None  # of the samples: 1 if kept, -1 if cleared, and 0 if unknown
+        self._factor: float | None = None
+        self._mask: torch.Tensor | None = None  # of the samples: 1 if kept, -1 if cleared, and 0 if unknown
         self._mask_moved = False
 
     def commutes(self, before: Summary, now: Summary, scale: float) -> bool:

@@ -6,7 +6,7 @@ remainder by the batches of a step is the same everywhere. What the source does 
 
 import ast
 import types
-from typing import Any, Iterator, Optional, Sequence
+from typing import Any, Iterator, Sequence
 
 import torch
 
@@ -22,7 +22,7 @@ from ..._loop.member import Member
 STEP, RATE = "step()", "the learning rate"
 
 
-def refuse_shifting_index(member: Member, optimizer: torch.optim.Optimizer, every: Optional[int], way: str) -> None:
+def refuse_shifting_index(member: Member, optimizer: torch.optim.Optimizer, every: int | None, way: str) -> None:
     """Looks at the loop that is asking for its first batch. A step has `every` batches; `way` is the right index."""
     if finding := _finding(optimizer, every):
         member.refuse(
@@ -33,7 +33,7 @@ def refuse_shifting_index(member: Member, optimizer: torch.optim.Optimizer, ever
 
 
 @guarded
-def _finding(optimizer: torch.optim.Optimizer, every: Optional[int]) -> str:
+def _finding(optimizer: torch.optim.Optimizer, every: int | None) -> str:
     for frame in user_frames(Reach()):
         tree = tree_of(frame.f_code)
         loop = None if tree is None else loop_at(tree, frame.f_lineno)
@@ -50,7 +50,7 @@ def _finding(optimizer: torch.optim.Optimizer, every: Optional[int]) -> str:
     return ""
 
 
-def _start_of(loop: ast.For, tree: ast.AST, names: dict[str, Any]) -> Optional[int]:
+def _start_of(loop: ast.For, tree: ast.AST, names: dict[str, Any]) -> int | None:
     """Returns the first index of a loop over `enumerate`, unless the script computes it."""
     earlier = (pair for x in own_nodes(tree) if getattr(x, "lineno", 0) < loop.lineno for pair in assignments(x))
     source = [loop.iter, *(value for x, value in earlier if isinstance(x, ast.Name) and x.id == key_of(loop.iter))][-1]
@@ -66,7 +66,7 @@ class _Index:
     """Follows the index through the body of its loop."""
 
     def __init__(
-        self, name: str, start: int, loop: ast.For, names: dict[str, Any], optimizer: object, every: Optional[int]
+        self, name: str, start: int, loop: ast.For, names: dict[str, Any], optimizer: object, every: int | None
     ) -> None:
         self._name = name
         self._start = start

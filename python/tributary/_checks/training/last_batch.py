@@ -8,7 +8,7 @@ with several loaders. A restart is not checked, because an edit during a run mus
 import itertools
 import os
 import random
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 import numpy as np
 import torch
@@ -33,10 +33,10 @@ class LastBatch(UnguardedCheck):
         self._member = member
         self._notes = notes
         self._dataset: Any = None
-        self._settings: Optional[list] = None  # of the data set before the loop; None if it is not checked
+        self._settings: list | None = None  # of the data set before the loop; None if it is not checked
         self._compares = "TRIBUTARY_RUN_RESTARTED" not in os.environ
 
-    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: str | None) -> None:
         """A sampler may have state, so its earlier batches cannot be read again."""
         is_checked = self._dataset is None and sampler is None and self._member.site.size == 1
         self._settings = _settings_of(dataset) if is_checked else None
@@ -73,7 +73,7 @@ class LastBatch(UnguardedCheck):
 
 
 @guarded
-def _settings_of(dataset: Any) -> Optional[list]:
+def _settings_of(dataset: Any) -> list | None:
     """Returns the numbers and texts in a data set and its parts, or None if it has a random generator."""
     found = list(_leaves(dataset, 5))
     return None if any(isinstance(x, _GENERATORS) for x in found) else list(map(repr, found))

@@ -1,7 +1,5 @@
 """Notices a tensor of `store=` to which the processes write different values between two steps."""
 
-from typing import Optional
-
 import torch
 
 from ..._loop.member import Member
@@ -28,9 +26,9 @@ class Mixing(Check):
         self._tolerance = BFLOAT16_TOLERANCE if "bf16" in str(settings) else TOLERANCE
         self._active = bool(self._samples.tensors) and member.ranks > 1
         self._version = -1
-        self._given: Optional[torch.Tensor] = None  # the job's values at that version
-        self._begun: Optional[torch.Tensor] = None
-        self._written: Optional[torch.Tensor] = None  # the values that are checked, and NaN for the others
+        self._given: torch.Tensor | None = None  # the job's values at that version
+        self._begun: torch.Tensor | None = None
+        self._written: torch.Tensor | None = None  # the values that are checked, and NaN for the others
 
     def _take(self) -> torch.Tensor:
         for name in self._samples.tensors:

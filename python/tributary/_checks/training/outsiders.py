@@ -10,7 +10,7 @@ import sys
 import threading
 import types
 import weakref
-from typing import Any, Optional, Sequence
+from typing import Any, Sequence
 
 import torch
 
@@ -89,7 +89,7 @@ class Outsiders(Check):
         member.warn.about(FINDING, "%s", text)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _install_hook() -> None:
     """Adds the hook for good, since another thread may be iterating over the hooks when a job ends.
 
@@ -125,7 +125,7 @@ def _has_no_rate(group: dict) -> bool:
     return isinstance(rate, (int, float)) and rate == 0  # Reading a tensor would wait for its device.
 
 
-def _is_ours(frame: Optional[types.FrameType]) -> bool:
+def _is_ours(frame: types.FrameType | None) -> bool:
     """Reports whether this package has called the step() that runs in a frame."""
     while frame is not None:
         if f"{frame.f_globals.get('__name__')}.".startswith(_OWNERS):

@@ -6,7 +6,7 @@ servers notice that only while the gradients are equal, which dropout prevents.
 
 import threading
 import weakref
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 import torch
 from torch.nn.modules.module import register_module_forward_pre_hook
@@ -29,7 +29,7 @@ class OwnBatches:
         self._job = job
         self._refuse = refuse
         self._thread = threading.get_ident()
-        self._module: Optional[int] = None
+        self._module: int | None = None
         self._checksums: list[int] = []
         self._steps = 0
         see = weakref.WeakMethod(self._see)

@@ -9,7 +9,7 @@ gives the lowest and the highest.
 import contextlib
 import sys
 import weakref
-from typing import Callable, Optional, Sequence, Sized
+from typing import Callable, Sequence, Sized
 
 from ..._base.progress_bars import end_line_of_bar
 from ..._loop.description import JobDescription
@@ -18,7 +18,7 @@ from ..._loop.rates import Rates
 from .check import Check, Data
 
 
-def size_of(batches: Sequence[object]) -> Optional[int]:
+def size_of(batches: Sequence[object]) -> int | None:
     """Returns the size of an epoch's first batches, or None if it varies. The epoch's last batch may be smaller."""
     first = batches[: min(100, len(batches) - 1) or 1]
     sizes = {len(batch) if isinstance(batch, Sized) else None for batch in first}
@@ -34,7 +34,7 @@ class Recipe(Check):
         self._rates = rates
         self._rate_of = description.rate_of
         self._has_rate = bool(description.options.get("lr"))
-        self._data: Optional[Data] = None
+        self._data: Data | None = None
         self._loaders: weakref.WeakSet[object] = weakref.WeakSet()  # those that have given an account
         self.kept: Callable[[], str] = str  # says which of the loop's numbers the job keeps
         self._line = ""  # from the first push until it is printed
@@ -46,7 +46,7 @@ class Recipe(Check):
         due = self._due
         return not self._is_said and (due.step, due.phase, due.left[:1]) == (0, 0, [0]) and not due.rehearses
 
-    def note_data(self, data: Data, loader: Optional[object] = None) -> None:
+    def note_data(self, data: Data, loader: object | None = None) -> None:
         """Takes a loader's account of the first step. A later one replaces it."""
         self._data = data
         if loader is not None:
@@ -79,7 +79,7 @@ class Recipe(Check):
 
 
 def describe(
-    ranks: int, processes: int, steps: int, data: Optional[Data], rates: Sequence[float], has_steps: bool = True
+    ranks: int, processes: int, steps: int, data: Data | None, rates: Sequence[float], has_steps: bool = True
 ) -> str:
     """Returns the line without the job's name. Without `has_steps`, the job makes DiLoCo's rounds."""
     unit = "step" if has_steps else "round"
@@ -99,7 +99,7 @@ def describe(
     return "; ".join(parts)
 
 
-def _contents(ranks: int, processes: int, data: Optional[Data]) -> str:
+def _contents(ranks: int, processes: int, data: Data | None) -> str:
     workers = _count(ranks, "rank") + (f" of {processes} processes" if processes > 1 else "")
     if data is None:
         return workers

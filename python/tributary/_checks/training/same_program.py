@@ -5,7 +5,7 @@ the job has got more steps since, it compares itself with the first live process
 needs the store. Later, it compares itself now and then with the process that has rank 0.
 """
 
-from typing import Any, Optional
+from typing import Any
 
 from ..._base.guard import guarded
 from ..._loop.member import Member
@@ -42,7 +42,7 @@ class SameProgram(UnguardedCheck):
         if FROZEN in self._mine:
             notes.program["frozen"] = self._mine[FROZEN]
 
-    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: Optional[str]) -> None:
+    def loader_made(self, dataset: Any, batch_size: int, seed: int, sampler: str | None) -> None:
         examples = guarded(digest_of_examples, otherwise="")(dataset)
         self._mine.update({"the batch size": batch_size, LENGTH: len(dataset), EXAMPLES: examples})
         self._mine.update({"the loader's seed": seed, GROUP: self._member.site.size})

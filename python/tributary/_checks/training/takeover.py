@@ -11,7 +11,7 @@ import os
 import signal
 import time
 import weakref
-from typing import Callable, NamedTuple, Optional
+from typing import Callable, NamedTuple
 
 from ..._base import launchers
 from ..._base.threads import listed
@@ -56,12 +56,12 @@ class Takeover:
         self._after = max(steps, default=0)
         self._ranks_move = settings.get("on_loss") != "wait"
         self.pending = bool(steps)
-        self.epoch_of: Optional[Callable[[int], int]] = None
+        self.epoch_of: Callable[[int], int] | None = None
         if steps:
             folder.write(f"present-{folder.index}", member.job)
             _all.add(self)
 
-    def _plan(self) -> Optional[Plan]:
+    def _plan(self) -> Plan | None:
         text = self._folder.read("takeover")
         return Plan(*json.loads(text)) if text else None
 

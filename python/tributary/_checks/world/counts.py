@@ -10,7 +10,7 @@ import sys
 import traceback
 import types
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable
 
 from ..._base import script_files
 from ..._base.findings import Refusals
@@ -42,13 +42,13 @@ class World:
         size: The number that a loop's script reads, or 0 if the script reads the framework's own number.
     """
 
-    def __init__(self, job: str = "", ranks: int = 1, refuse: Optional[Refusals] = None, size: int = 0) -> None:
+    def __init__(self, job: str = "", ranks: int = 1, refuse: Refusals | None = None, size: int = 0) -> None:
         self.job = job
         self.size = size
         self._refuse = refuse or Refusals()
         self._ranks = ranks
         self._warn = WarnOnce()
-        self._other: Optional[tuple[str, int]] = None  # the name and value of a read that was not the job's size
+        self._other: tuple[str, int] | None = None  # the name and value of a read that was not the job's size
         self._has_scheduler = False
         self._is_checked = False
 
@@ -109,10 +109,10 @@ class Watch:
     """
 
     def __init__(self) -> None:
-        self.of_role: Callable[[], Optional[World]] = type(None)
+        self.of_role: Callable[[], World | None] = type(None)
         self._early: dict[str, Callable[[World], None]] = {}
 
-    def _choose(self, joined: Optional[World]) -> Optional[World]:
+    def _choose(self, joined: World | None) -> World | None:
         """Returns the role's world, unless the script has joined another job: a role may outlive its own."""
         of_role = self.of_role()
         return of_role if joined is None or (of_role is not None and of_role.job == joined.job) else joined
@@ -161,7 +161,7 @@ class Count:
     def __set__(self, instance: object, size: int) -> None:
         vars(instance)[self._name] = size
 
-    def __get__(self, instance: object, owner: Optional[type] = None) -> Any:
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
         if instance is None:
             return self
         if self._name not in vars(instance):
@@ -179,7 +179,7 @@ class Count:
         return self._watch.answer(names[-1], own, "" if is_trainers else reader.place[0])
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _joins(reader: str) -> bool:
     """Reports whether the project of a file that is running seems to train a job with a loop of its own."""
     texts = (text for path, text in script_files.sources() if is_pythons(path) or not is_pythons(reader))
@@ -194,11 +194,11 @@ def is_in_trainer() -> bool:
 
 accelerate = Watch()
 fabric = Watch()
-_joined: Callable[[], Optional["Joined"]] = type(None)  # the job that this process has joined last
+_joined: Callable[[], "Joined" | None] = type(None)  # the job that this process has joined last
 _its_world = World()
 
 
-def _joined_world() -> Optional[World]:
+def _joined_world() -> World | None:
     job = _joined()
     return _its_world if job is not None and job.trains else None
 
@@ -218,7 +218,7 @@ def world_of(job: str, ranks: int, refuse: Refusals) -> World:
     return world if world is not None and world.job == job else World(job, ranks, refuse, ranks)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def watch_frameworks() -> None:
     """Puts the watches into the frameworks that the script has imported, or will import."""
     for module in _COUNTS:

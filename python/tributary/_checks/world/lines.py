@@ -5,7 +5,7 @@ It reads the source, because such lines often lie under `if distributed:` and ne
 
 import ast
 import re
-from typing import Iterable, Optional
+from typing import Iterable
 
 from ..._base.threads import without_warnings
 
@@ -79,11 +79,11 @@ def _nodes(text: str) -> list[ast.AST]:
     try:
         with without_warnings():  # Python has reported invalid escapes when it compiled the file.
             return [node for node in ast.walk(ast.parse(text)) if type(node) in _KINDS]
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return []
 
 
-def _name(node: Optional[ast.AST]) -> str:
+def _name(node: ast.AST | None) -> str:
     """Returns the last name of a variable, an attribute, a called function or a key, or "" for any other node."""
     if isinstance(node, ast.Call):
         return _name(node.func)

@@ -38,7 +38,7 @@ def find_partial(sources: Iterable[tuple[str, str]]) -> Iterator[Partial]:
         try:
             with without_warnings():  # Python has reported invalid escapes when it compiled the file.
                 file = _File(ast.parse(text))
-        except (SyntaxError, ValueError, RecursionError):
+        except SyntaxError, ValueError, RecursionError:
             continue
         yield from (Partial((path, line), True) for line in file.divisions())
         yield from (Partial((path, line), False) for line in file.gathered())

@@ -9,7 +9,7 @@ Notebook cells and DiLoCo with fragments are not checked.
 
 import logging
 import os
-from typing import Iterable, Optional
+from typing import Iterable
 
 import torch
 
@@ -76,7 +76,7 @@ def listed(*kinds: Iterable[Place]) -> str:
 class LengthCheck:
     """Warns if the script takes the length of its DataLoader for that of a rank's epoch."""
 
-    _loader: Optional[object] = None  # while a warning may still come
+    _loader: object | None = None  # while a warning may still come
 
     @guarded
     def __init__(self, member: Member, source: Source) -> None:

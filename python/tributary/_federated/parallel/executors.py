@@ -10,7 +10,7 @@ import os
 import socket
 import threading
 import uuid
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 import numpy as np
 
@@ -44,9 +44,9 @@ class Task:
     run: str
     call: dict
     given: np.ndarray
-    shift: Optional[np.ndarray]
-    state: Optional[bytes]
-    snapshot: Optional[bytes] = None
+    shift: np.ndarray | None
+    state: bytes | None
+    snapshot: bytes | None = None
 
 
 @dataclasses.dataclass(repr=False)
@@ -54,9 +54,9 @@ class Reply:
     """The pickled outcome of a task, with the trained parameters and the new state if there are any."""
 
     outcome: bytes
-    trained: Optional[np.ndarray] = None
-    state: Optional[bytes] = None
-    mean: Optional[np.ndarray] = None  # the mean gradient, if the call's correction asks for it
+    trained: np.ndarray | None = None
+    state: bytes | None = None
+    mean: np.ndarray | None = None  # the mean gradient, if the call's correction asks for it
 
 
 class Tasks:
@@ -67,7 +67,7 @@ class Tasks:
     ) -> None:
         self._clients = clients
         self._snapshot = copy
-        self._snapshot_bytes: Optional[bytes] = None
+        self._snapshot_bytes: bytes | None = None
         self._executor = executor
         self._lane_of = lane_of
         self._run = uuid.uuid4().hex
@@ -152,16 +152,16 @@ class _CarriedState(CallState):
     def __init__(self, task: Task, where: str) -> None:
         super().__init__(task.call["state"], where)
         self._carried = task.state
-        self.written: Optional[bytes] = None
+        self.written: bytes | None = None
 
-    def read_bytes(self) -> Optional[bytes]:
+    def read_bytes(self) -> bytes | None:
         return self._carried
 
     def write_bytes(self, *parts: bytes) -> None:
         self.written = b"".join(parts)
 
 
-def call_client(task: Task) -> Optional[Reply]:
+def call_client(task: Task) -> Reply | None:
     """Runs a task in the executor's process. Returns None if that process needs the snapshot first."""
     recorder = outcomes.Recorder()
     with _here.lock:

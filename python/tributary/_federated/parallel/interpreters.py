@@ -11,7 +11,7 @@ import sys
 import time
 import weakref
 from multiprocessing.connection import Pipe
-from typing import Any, Callable, Optional
+from typing import Any, Callable
 
 from ...errors import TributaryError
 from ..._worker import _anonymous
@@ -140,7 +140,7 @@ class _Process:
     """One fresh interpreter, which leads a process group with its loaders. `call` is the call that it works on."""
 
     def __init__(self, module: str, files: tuple[int, ...], environment: dict[str, str], folder: str) -> None:
-        self.call: Optional[dict] = None
+        self.call: dict | None = None
         self._answers = open(_anonymous(), "rb", buffering=0)
         self.pipe, their_pipe = Pipe()
         their_lifeline, self._lifeline = Pipe(duplex=False)
@@ -161,16 +161,16 @@ class _Process:
     def answers(self) -> int:
         return self._answers.fileno()
 
-    def send(self, message: Optional[Parcel]) -> None:
+    def send(self, message: Parcel | None) -> None:
         with contextlib.suppress(OSError):  # The process has died, which receive will show.
             self.pipe.send(message)
 
-    def receive(self) -> Optional[Parcel]:
+    def receive(self) -> Parcel | None:
         """Returns the answer to the call, or None if the process is ending."""
         self.call = None
         try:
             return self.pipe.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self.wait_until(time.monotonic() + EXIT_SECONDS)  # Our signal should not replace its own status.
             return None
 

@@ -6,7 +6,7 @@ import io
 import logging
 import pickle
 import traceback
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import cloudpickle
 
@@ -26,8 +26,8 @@ class Outcome:
     """What a call has given."""
 
     answer: dict = dataclasses.field(default_factory=dict)
-    result: Optional[ClientResult] = None
-    error: Optional[BaseException] = None
+    result: ClientResult | None = None
+    error: BaseException | None = None
     traceback: str = ""
     records: list[dict] = dataclasses.field(default_factory=list)
 
@@ -145,7 +145,7 @@ class _Pickler(cloudpickle.Pickler):
         super().__init__(file, protocol=5)
         self._numbers = {id(x): number for number, x in enumerate(classes)}
 
-    def persistent_id(self, x: Any) -> Optional[int]:
+    def persistent_id(self, x: Any) -> int | None:
         return self._numbers.get(id(x))
 
 

@@ -8,7 +8,7 @@ import pathlib
 import sys
 import types
 import urllib.parse
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator
 
 import cloudpickle
 
@@ -91,11 +91,11 @@ def words_of_module(module: types.ModuleType) -> set[str]:
     """Returns the names that a module's code uses, also inside functions."""
     try:
         return words_in(compile(pathlib.Path(file_of(module)).read_bytes(), module.__name__, "exec"))
-    except (OSError, SyntaxError):  # The file has changed since its import.
+    except OSError, SyntaxError:  # The file has changed since its import.
         return set()
 
 
-def _editable_source(project: Any) -> Optional[pathlib.Path]:
+def _editable_source(project: Any) -> pathlib.Path | None:
     try:
         origin = json.loads(project.read_text("direct_url.json") or "{}")
     except ValueError:

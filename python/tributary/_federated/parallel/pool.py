@@ -4,7 +4,7 @@ import concurrent.futures
 import contextlib
 import logging
 from multiprocessing.connection import wait
-from typing import Any, Iterator, Union
+from typing import Any, Iterator
 
 from ..._checks.federated.hook_watch import HookWatch
 from ..client_calls import Calls
@@ -25,7 +25,7 @@ class Pool:
     """
 
     _calls: Calls
-    _runner: Union[Processes, Tasks]
+    _runner: Processes | Tasks
 
     def __init__(self, population: Population, executor: Any) -> None:
         self._population = population

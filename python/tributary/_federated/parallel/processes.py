@@ -3,7 +3,7 @@
 import logging
 import os
 import sys
-from typing import Any, Optional
+from typing import Any
 
 from ..._worker import _anonymous
 from ..clients import Clients
@@ -17,7 +17,7 @@ class Processes:
 
     def __init__(self, clients: Clients, snapshot: Snapshot, memory: int) -> None:
         """`memory` is the file that the Go worker shares."""
-        self._snapshot: Optional[Snapshot] = snapshot
+        self._snapshot: Snapshot | None = snapshot
         self._classes = snapshot.classes
         self._file = _anonymous()
         self._interpreters = Interpreters(

@@ -4,7 +4,7 @@ import contextlib
 import dataclasses
 import functools
 import sys
-from typing import Any, Optional
+from typing import Any
 
 import numpy as np
 
@@ -44,7 +44,7 @@ class Settings:
     """The settings of one process. `torch` is None if that process has not imported torch."""
 
     numpy_errors: Any
-    torch: Optional[dict[str, Any]] = None
+    torch: dict[str, Any] | None = None
     default_device: str = "cpu"
     uses_cuda: bool = False
 

@@ -4,7 +4,7 @@ import bisect
 import io
 import os
 import pickle
-from typing import Any, Hashable, NamedTuple, Optional
+from typing import Any, Hashable, NamedTuple
 
 LARGE = 1 << 14  # A byte string of fewer bytes stays in its pickle.
 STEP = 1 << 30  # One system call moves at most 2 GiB.
@@ -85,7 +85,7 @@ class _Pickler(pickle.Pickler):
         self.strings: list[bytes] = []
         self.numbers: dict[int, int] = {}  # the index in `strings`, by id
 
-    def persistent_id(self, x: Any) -> Optional[int]:
+    def persistent_id(self, x: Any) -> int | None:
         if type(x) is not bytes or len(x) < LARGE:
             return None
         if id(x) not in self.numbers:

@@ -13,7 +13,7 @@ import logging
 import pickle
 import sys
 import types
-from typing import Any, BinaryIO, Iterator, Optional
+from typing import Any, BinaryIO, Iterator
 
 import cloudpickle
 import numpy as np
@@ -184,7 +184,7 @@ class _Pickler(_BasePickler):
                 self.words |= words_of_module(sys.modules[name])
                 yield sys.modules[name]
 
-    def _note_module(self, name: Optional[str]) -> None:
+    def _note_module(self, name: str | None) -> None:
         if name in self._own.names:
             self.words.update(name.split("."))
 
