@@ -27,6 +27,8 @@ import tempfile
 import traceback
 import unittest
 
+from startup import steady_torch  # noqa: F401
+
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 # The slow imports of a test module that mentions the key. The first optimizer imports torch._dynamo.

@@ -7,8 +7,9 @@ the collections during such imports and after the last exit handler. All others 
 import atexit
 import gc
 import os
-import sys
 from importlib.machinery import SourceFileLoader
+
+import steady_torch  # noqa: F401
 
 LIBRARIES = ("torch", "transformers", "accelerate", "pytorch_lightning")
 FROZEN_AT_START = gc.get_freeze_count()
@@ -30,5 +31,4 @@ def execute_without_collections(loader, module):
 
 SourceFileLoader.exec_module = execute_without_collections
 atexit.register(gc.freeze)
-sys.modules["triton"] = None  # It needs a GPU, and without the last collection it reports its objects as leaks.
 os.environ.setdefault("TRIBUTARY_STRICT_CHECKS", "1")  # An error of a check fails the test, also if that has dropped our variables.
