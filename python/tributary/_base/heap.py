@@ -15,7 +15,9 @@ def instances_of(cls: type) -> list[Any]:
     """
     objects: list[Any] = []
     is_subclass = functools.partial(type.__subclasscheck__, cls)  # issubclass() may run a metaclass's Python code.
-    fill = map(objects.extend, _lazily(gc.get_objects))
+    # An instance refers to its class. For one class, finding those references is over twice as fast.
+    candidates = gc.get_objects if type.__subclasses__(cls) else functools.partial(gc.get_referrers, cls)
+    fill = map(objects.extend, _lazily(candidates))
     search = itertools.compress(objects, map(is_subclass, map(type, objects)))
     empty = _lazily(objects.clear)
     return list(itertools.chain(filter(None, fill), search, filter(None, empty)))

@@ -15,10 +15,16 @@ def words_in(code: types.CodeType) -> set[str]:
 
 
 @functools.lru_cache(maxsize=4096)
+def _named_operands(code: types.CodeType) -> frozenset[tuple[str, str]]:
+    """Returns each operation on a name with that name. Disassembling is slow, so all operations share this result."""
+    own = frozenset((x.opname, x.argval) for x in dis.get_instructions(code) if isinstance(x.argval, str))
+    return own.union(*(_named_operands(x) for x in code.co_consts if isinstance(x, types.CodeType)))
+
+
+@functools.lru_cache(maxsize=4096)
 def operands_in(code: types.CodeType, operation: str) -> frozenset[str]:
     """Returns the names on which code performs an operation, such as LOAD_GLOBAL."""
-    names = frozenset(x.argval for x in dis.get_instructions(code) if x.opname == operation)
-    return names.union(*(operands_in(x, operation) for x in code.co_consts if isinstance(x, types.CodeType)))
+    return frozenset(name for opname, name in _named_operands(code) if opname == operation)
 
 
 def signature_of(function: Callable) -> inspect.Signature:
