@@ -1,5 +1,6 @@
 """Code around step() means what it does under DDP: clipping, writes to weights, and tensors that take turns."""
 
+import importlib.util
 import copy
 import subprocess
 import unittest
@@ -122,6 +123,11 @@ class Loops(WithFaults):
 class Clipping(Loops):
     def test_clips_the_mean(self):
         self.check(clip)
+
+    @unittest.skipUnless(importlib.util.find_spec("accelerate"), "NOT RUN: accelerate is not installed")
+    def test_accelerate_clips_the_mean(self):
+        accelerator = importlib.import_module("accelerate").Accelerator(cpu=True)
+        self.check(lambda model, _: accelerator.clip_grad_norm_(model.parameters(), 0.1))
 
     def test_any_call_with_an_optimizer_in_the_workers(self):
         self.check(clip_parts, rule="external")

@@ -30,6 +30,7 @@ EXEMPT = {
                                             "_warned_ _write_rows",
     "left on a model by Accelerate, and only put back as they were": "_is_accelerate_prepared _original_forward",
     "of Accelerate, and only read if it exists, to notice a read before `import tributary`": "_shared_state",
+    "of Accelerate; under another name, its clipping is refused": "_clip_grad_norm_dtensor_aware",
     "of torch, and only used if they exist": "_functorch",
     "only of releases of torch that cannot change": "_LRScheduler _step_count _with_counter",
     "left out of an optimizer's state, which would save or refuse it under another name": """

@@ -16,6 +16,7 @@ from typing import Any, Callable, Iterable, Iterator, Sequence
 
 import torch
 
+from .._base.imports import after_import
 from .._base.inspection import words_in
 from .._base.threads import listed
 from .description import JobDescription
@@ -167,6 +168,20 @@ def _clip_value(own: Callable, parameters: Any, clip_value: Any, *args: Any, **o
         own(given, clip_value, *args, **options)
 
 
+def _intercept_accelerate(module: types.ModuleType) -> None:
+    """`Accelerator.clip_grad_norm_` scales the gradients without torch's function. An infinite bound only measures."""
+    own = getattr(module.Accelerator, "_clip_grad_norm_dtensor_aware", None)
+    if own is None:  # If it still has a way of its own, `GradientCheck` refuses that.
+        return
+
+    @functools.wraps(own)
+    def clip(self: Any, parameters: Any, max_norm: Any, norm_type: Any = 2.0, **options: Any) -> Any:
+        is_deferred = _is_deferred(parameters, NORM, float(max_norm), float(norm_type))
+        return own(self, parameters, math.inf if is_deferred else max_norm, norm_type, **options)
+
+    module.Accelerator._clip_grad_norm_dtensor_aware = clip
+
+
 def _forward(*args: Any, _tributary_target: Callable, **options: Any) -> Any:
     return _tributary_target(*args, **options)
 
@@ -174,6 +189,7 @@ def _forward(*args: Any, _tributary_target: Callable, **options: Any) -> Any:
 @functools.cache
 def _intercept() -> None:
     """Replaces the code of torch's functions, because scripts and frameworks may have imported them by name."""
+    after_import("accelerate.accelerator", _intercept_accelerate)
     utils = torch.nn.utils
     replacements: list[tuple[Any, Callable]] = [
         (utils.clip_grad_norm_, _clip_norm),
