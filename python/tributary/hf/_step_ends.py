@@ -466,6 +466,8 @@ class StepEnds:
                 trainer._evaluate(None, trainer._ignore_keys, skip_scheduler=True)
             self._has_first_result = True
             self._note_initial()
+        elif self._has_first_result:
+            self._model.eval()  # The evaluation has left it so.
 
     def _repeat(self, job: JobState, step: int, saved: dict) -> None:
         """`seen` has the events that a process of a job with staleness has had before it took the lead."""
