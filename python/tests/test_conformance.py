@@ -94,6 +94,13 @@ class Seeds(unittest.TestCase):
     def test_trainer_runs_again_after_an_evaluation_without_a_save(self):
         self.check("hf:41", Failure("kill", "result", 4, True), stateful=True, save="best", eval="epoch", epochs=2)
 
+    def test_trainer_runs_again_after_its_last_checkpoint_was_deleted(self):
+        """The optimizer is in the workers, so a later process lacks its state."""
+        self.check("hf:9342", Failure("SIGINT", "result", 4, True))
+
+    def test_trainer_goes_back_to_its_evaluation_on_start(self):
+        self.check("hf:9315", Failure("rollback", "on_log", 3, True))
+
     def test_trainer_finds_a_best_checkpoint_that_precedes_its_evaluation(self):
         self.check("hf:50", Failure("kill", "result", 6, True), save="steps", every=2, eval="epoch", limit=1, best=False, ask=None)
 

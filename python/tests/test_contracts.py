@@ -32,7 +32,7 @@ EXEMPT = {
     "of Accelerate, and only read if it exists, to notice a read before `import tributary`": "_shared_state",
     "of Accelerate; under another name, its clipping is refused": "_clip_grad_norm_dtensor_aware",
     "of torch, and only used if they exist": "_functorch",
-    "only of releases of torch that cannot change": "_LRScheduler _step_count _with_counter",
+    "only of releases of torch that cannot change": "_step_count _with_counter",
     "left out of an optimizer's state, which would save or refuse it under another name": """
         _distributed_c10d _optimizer_load_state_dict_post_hooks _optimizer_load_state_dict_pre_hooks _optimizer_state_dict_post_hooks
         _optimizer_state_dict_pre_hooks _warned_capturable_if_run_uncaptured _zero_grad_profile_name""",

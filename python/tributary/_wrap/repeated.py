@@ -4,7 +4,7 @@ from typing import Any
 
 from torch.optim import lr_scheduler
 
-_Scheduler: Any = getattr(lr_scheduler, "LRScheduler", None) or lr_scheduler._LRScheduler
+_Scheduler: Any = lr_scheduler.LRScheduler
 
 
 class Repeated:

@@ -33,8 +33,7 @@ def find(groups: Sequence[dict], metric: bool = False, in_use: Any = None) -> li
     """
     if not metric and not any("initial_lr" in g for g in groups):  # every other scheduler adds this key
         return []
-    of_steps = getattr(lr_scheduler, "LRScheduler", None) or lr_scheduler._LRScheduler
-    base: Any = lr_scheduler.ReduceLROnPlateau if metric else of_steps
+    base: Any = lr_scheduler.ReduceLROnPlateau if metric else lr_scheduler.LRScheduler
     ours = {id(g) for g in groups}
 
     def search() -> list[Any]:

@@ -377,7 +377,9 @@ class StepEnds:
             self._end_with("on_epoch_end")
         if trainer._leads and self._unwritten.has_save:
             self._write_unwritten(None)
-            self._refuse_incomplete()
+            is_best = trainer.state.best_global_step in (None, trainer.state.global_step)
+            if is_best or trainer.args.save_total_limit != 1:  # Otherwise the end of the training deletes it.
+                self._refuse_incomplete()
         is_current = self._has_job_figures and (trainer._leads or self._ended is not None)
         if self._job is not None and (not is_current or self.totals.step < self._step):
             pushed = self._job.read_all()
