@@ -45,6 +45,18 @@ func TestLoadingServersAreAskedOnceWithGrowingDelay(t *testing.T) {
 	x.wantAsked(wire.Where, 2)
 }
 
+func TestOneServerIsSoonAskedAgain(t *testing.T) {
+	x := newScript(t, nil)
+	x.s.led.Placement = ledger.Placement{}.Or([]string{"a", "a", "a"})
+	x.member(0).wantAsked(wire.Where, 0, 1, 2)
+	for _, delay := range []time.Duration{retry / 8, retry / 4, retry / 2, retry} {
+		x.tick(delay / 2)
+		x.wantAsked(wire.Where)
+		x.tick(delay / 2)
+		x.wantAsked(wire.Where, 0)
+	}
+}
+
 func TestAnswersPostponeTheRepetition(t *testing.T) {
 	x := newScript(t, nil).member(0).onTwoServers()
 	h := x.wantAsked(wire.Where, 0, 1, 2)[0]

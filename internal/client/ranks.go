@@ -192,7 +192,7 @@ func (rs *rankSet) query(r *rankState) {
 		r.wait = 0
 	}
 	r.asked = rs.now
-	r.wait = min(max(rs.shortestWait(), r.wait+r.wait/8), maxBackoff*rs.cfg.Retry)
+	r.wait = rs.waitAfter(r.wait)
 	r.probed = sample{}
 	for k := range rs.ranges {
 		if !r.heard[k] && (first || r.probed.admits(rs.core, k)) {
@@ -201,9 +201,19 @@ func (rs *rankSet) query(r *rankState) {
 	}
 }
 
-// shortestWait returns the shortest delay between two repetitions of askWhere. It grows with the servers, because these
+// waitAfter returns the delay that follows the last one, which is zero at first. A worker often hears of a job's start
+// a moment before the shards listen. With one server a repetition is a single message, so the first delays are brief.
+func (rs *rankSet) waitAfter(last time.Duration) time.Duration {
+	usual := rs.usualWait()
+	if last < usual && len(rs.led.Servers) == 1 {
+		return min(max(usual/8, 2*last), usual)
+	}
+	return min(max(usual, last+last/8), maxBackoff*rs.cfg.Retry)
+}
+
+// usualWait returns the usual delay between two repetitions of askWhere. It grows with the servers, because these
 // queries pass through the brokers until the direct connections exist.
-func (rs *rankSet) shortestWait() time.Duration {
+func (rs *rankSet) usualWait() time.Duration {
 	return rs.cfg.Retry * time.Duration(max(1, len(rs.led.Servers)/4))
 }
 
@@ -222,8 +232,8 @@ func (rs *rankSet) collectHere(m *wire.Message) *rankState {
 	r.heard[m.Shard] = true
 	r.needs[m.Shard] = m.Step
 	r.left--
-	r.asked = rs.now                        // While answers arrive, a repetition would only delay the rest.
-	r.wait = min(r.wait, rs.shortestWait()) // The other shards are probably ready soon.
+	r.asked = rs.now                     // While answers arrive, a repetition would only delay the rest.
+	r.wait = min(r.wait, rs.usualWait()) // The other shards are probably ready soon.
 	rs.nextQuery = min(rs.nextQuery, r.asked+r.wait)
 	for _, k := range r.probed.expand(rs.core, int(m.Shard)) {
 		if !r.heard[k] {
