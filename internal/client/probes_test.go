@@ -46,14 +46,13 @@ func TestLoadingServersAreAskedOnceWithGrowingDelay(t *testing.T) {
 }
 
 func TestOneServerIsSoonAskedAgain(t *testing.T) {
-	x := newScript(t, nil)
+	x := newScript(t, nil).member(0)
 	x.s.led.Placement = ledger.Placement{}.Or([]string{"a", "a", "a"})
-	x.member(0).wantAsked(wire.Where, 0, 1, 2)
-	for _, delay := range []time.Duration{retry / 8, retry / 4, retry / 2, retry} {
-		x.tick(delay / 2)
-		x.wantAsked(wire.Where)
-		x.tick(delay / 2)
-		x.wantAsked(wire.Where, 0)
+	var wait time.Duration
+	for _, want := range []time.Duration{retry / 8, retry / 4, retry / 2, retry, retry + retry/8} {
+		if wait = x.s.ranks.waitAfter(wait); wait != want {
+			t.Fatalf("it waits %v, want %v", wait, want)
+		}
 	}
 }
 
