@@ -1,10 +1,13 @@
 package shard
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"tributary/internal/core/ledger"
+	"tributary/internal/core/snapshot"
 	"tributary/optim"
 )
 
@@ -41,4 +44,31 @@ func TestStopBetweenThePhasesOfExternal(t *testing.T) {
 	for step := uint64(2); step <= 4; step++ {
 		s.holdsLarge(largeStateOf(0, step))
 	}
+}
+
+// In the first phase only a shard's last chunk waits for the state. After a change of the number of shards, that chunk
+// may be ahead, and the others must wait in its place.
+func TestFirstPhaseWaitsForTheStateIfTheLastChunkIsAhead(t *testing.T) {
+	cfg := withPieces(sgdJob(t, 1, 8))
+	cfg.Rule = newRule(t, optim.External, nil)
+	s := newStory(t, cfg, 1)
+	s.stepWithLargeStates(0)
+	s.stepWithLargeStates(1)
+	s.upload(largeStateOf(0, 3))
+	for _, m := range s.messages(s.contribute(0, 2))[1:] {
+		s.send(m.to, m.h, m.payload)
+	}
+	s.decide(ledger.Decision{Kind: ledger.Stop, Step: 2, InPlace: true})
+	s.tick(time.Second)
+	id := ledger.CheckpointID{Timeline: 1, Step: 2}
+	s.checkpoints[id] = slices.DeleteFunc(s.checkpoints[id], func(p snapshot.Section) bool { return strings.Contains(p.Name, laterState) })
+	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 2})
+	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Step: 2, CutTimeline: 1, Epochs: s.epochs()})
+
+	s.push(s.contribute(0, 2))
+	if v := s.shards[0].closer.Version(0); v != 2 {
+		t.Fatalf("the first chunk has version %d, although the rank's state at step 3 is missing", v)
+	}
+	s.upload(largeStateOf(0, 3))
+	s.at(3)
 }

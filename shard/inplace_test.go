@@ -59,6 +59,17 @@ func TestOwedStateKeepsStepOpen(t *testing.T) {
 	if got := reported(); got != 1 {
 		t.Errorf("the shard reports %d complete steps without the state after the second, want 1", got)
 	}
+	// Either answer would make the worker drop the push that has the state.
+	for _, probe := range []uint8{0, 1} {
+		pull := s.fromRank(wire.Pull, stateKey{0, 2})
+		pull.Probe = probe
+		for _, o := range s.shards[0].Handle(wire.NewMessage(pull, nil, nil), s.now) {
+			if o.H.Kind == wire.Params || o.H.Kind == wire.Sent {
+				t.Errorf("the worker gets %v of version 2 before its state has arrived", o.H.Kind)
+			}
+		}
+	}
+	delete(s.params, place{0, 2})
 	if h := hold(1, 1); h.Lo != 1 {
 		t.Errorf("the shard's first open step is %d, want 1", h.Lo)
 	}
@@ -68,6 +79,9 @@ func TestOwedStateKeepsStepOpen(t *testing.T) {
 	hold(2, 3)
 	if s.state(0, 2); reported() != 2 {
 		t.Error("the step is not complete although the state has arrived")
+	}
+	if _, answered := s.params[place{0, 2}]; !answered {
+		t.Error("the worker's pull still waits")
 	}
 }
 
