@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"os/exec"
@@ -51,6 +52,12 @@ type proc struct {
 // A failed test shows the end of its output.
 func start(t *testing.T, name, bin string, args ...string) *proc {
 	t.Helper()
+	return startIn(t, "", name, bin, args...)
+}
+
+// startIn is like start in the folder dir, or in a new one if dir is empty.
+func startIn(t *testing.T, dir, name, bin string, args ...string) *proc {
+	t.Helper()
 	if err := build(); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +68,7 @@ func start(t *testing.T, name, bin string, args ...string) *proc {
 	defer f.Close() // the child has its own
 	p := &proc{t: t, name: name, out: f.Name(), ended: make(chan struct{})}
 	p.cmd = exec.Command(filepath.Join(binDir, bin), args...)
-	p.cmd.Dir = filepath.Dir(f.Name())
+	p.cmd.Dir = cmp.Or(dir, filepath.Dir(f.Name()))
 	p.cmd.Stdout, p.cmd.Stderr = f, f
 	p.cmd.Env = environment(t)
 	p.cmd.SysProcAttr = ownGroup()

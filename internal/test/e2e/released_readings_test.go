@@ -23,8 +23,15 @@ func TestReleasedReadings(t *testing.T) {
 		t.Fatalf("the stored jobs: %v, %v", files, err)
 	}
 	url := s.serve(s.path("broker"))
+	// A stored job waits for only a minute from the servers' start, so all workers begin before anything slow.
+	workers := map[string]*proc{}
 	for _, file := range files {
+		s.inStore("submit", file, "--nats", url) // It is the stored job, although a new one would read the table otherwise.
 		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
+		workers[name] = startIn(t, s.path(""), name, filepath.Join(s.bin, "ps"), "worker", "run", "--job", name, "--nats", url)
+	}
+	for name, worker := range workers {
+		worker.succeeds()
 		t.Run(name, func(t *testing.T) {
 			s := s.on(t)
 			want, err := os.ReadFile(filepath.Join(s.dir, "final", name+".csv"))
@@ -37,8 +44,6 @@ func TestReleasedReadings(t *testing.T) {
 			s.inStore("up", "--plain", "--resume", name, "--set", "steps=8") // This reads what today's program has stored.
 			s.hasFinalWeights(name, filepath.Join(s.path(name), "model.safetensors"))
 
-			s.inStore("submit", file, "--nats", url) // It is the stored job, although a new one would read the table otherwise.
-			s.inStore("worker", "run", "--job", name, "--nats", url)
 			s.hasFinalWeights(name, s.model(url, name))
 		})
 	}
