@@ -9,7 +9,7 @@ import torch
 
 from cluster import HANG_SECONDS
 from test_epochs import Jobs, network, numbered
-from tributary._base.heap import instances_of
+from tributary._base.heap import direct_instances_of, instances_of
 from tributary._checks.training.changes import COPIES_FROM
 
 
@@ -28,6 +28,7 @@ class Search(unittest.TestCase):
 
         objects = Base(), Derived(), Proxy()
         self.assertEqual(set(map(id, instances_of(Base))), set(map(id, objects[:2])))
+        self.assertEqual(list(map(id, direct_instances_of(Base))), [id(objects[0])])
 
     def test_another_thread_finishes_its_tuple(self):
         """The other thread completes one tuple, and begins the next, whenever the search calls or returns."""

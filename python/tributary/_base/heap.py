@@ -1,24 +1,44 @@
-"""Finds objects of the process by their class, without disturbing its other threads."""
+"""Work that visits all objects of the process, which takes tenths of a second once a framework is imported."""
 
 import functools
 import gc
 import itertools
+import operator
 from typing import Any, Callable, Iterator
 
 
+@functools.cache
+def collect_once() -> None:
+    """Does the full garbage collection that the imports and the script's setup have brought near.
+
+    Before a job, all its processes collect at the same time. Later, each of them would delay a step of all the others.
+    """
+    if gc.isenabled():
+        gc.collect()
+
+
 def instances_of(cls: type) -> list[Any]:
-    """Returns the instances of a class and of its subclasses that the garbage collector knows.
+    """Returns the instances of a class and of its subclasses that the garbage collector knows."""
+    if not type.__subclasses__(cls):
+        return direct_instances_of(cls)
+    return _select(gc.get_objects, functools.partial(type.__subclasscheck__, cls))  # issubclass() may run Python code.
+
+
+def direct_instances_of(cls: type) -> list[Any]:
+    """Like `instances_of` without subclasses. An instance refers to its class, which makes this over twice as fast."""
+    return _select(functools.partial(gc.get_referrers, cls), functools.partial(operator.is_, cls))
+
+
+def _select(candidates: Callable[[], list], has_type: Callable[[type], bool]) -> list[Any]:
+    """Returns the candidates of some types. Neither function may run Python code.
 
     The collector also lists the tuples that other threads are still building. If such a thread runs while the list
     exists, its `tuple(...)` raises SystemError. Python switches threads only between bytecodes, so the list is filled,
     searched and emptied by lazy iterators within a single call of `list`.
     """
     objects: list[Any] = []
-    is_subclass = functools.partial(type.__subclasscheck__, cls)  # issubclass() may run a metaclass's Python code.
-    # An instance refers to its class. For one class, finding those references is over twice as fast.
-    candidates = gc.get_objects if type.__subclasses__(cls) else functools.partial(gc.get_referrers, cls)
     fill = map(objects.extend, _lazily(candidates))
-    search = itertools.compress(objects, map(is_subclass, map(type, objects)))
+    search = itertools.compress(objects, map(has_type, map(type, objects)))
     empty = _lazily(objects.clear)
     return list(itertools.chain(filter(None, fill), search, filter(None, empty)))
 

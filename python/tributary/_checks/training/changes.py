@@ -10,7 +10,7 @@ import weakref
 import torch
 
 from ..._base.guard import guarded
-from ..._base.heap import instances_of
+from ..._base.heap import direct_instances_of
 from ..._base.threads import listed
 from ..._loop.member import Member
 from ..._loop.tensors import ModelTensors
@@ -142,7 +142,7 @@ class Changes(UnguardedCheck):
         if self._site.sharded:  # fully_shard makes a new subclass for each module.
             siblings: list[type] = cls.__bases__[-1].__subclasses__()
             kinds = [k for k in siblings if k.__name__ == cls.__name__]
-        twins = [m for m in instances_of(torch.nn.Module) if type(m) in kinds and id(m) not in known]
+        twins = [m for kind in kinds for m in direct_instances_of(kind) if id(m) not in known]
         parameters = [list(m.parameters()) for m in twins if "_modules" in vars(m)]
         watched = [own[i] for own in parameters if [p.shape for p in own] == shapes for i in ends]
         # The gathered parameters of a sharded module come and go, so they cannot be watched.
