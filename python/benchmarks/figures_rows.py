@@ -75,7 +75,7 @@ def memory(millions: int, seconds: int) -> Row:
 def whole_run(seconds: int) -> Row:
     variants = [f"{form}:{side}" for form in ("trainer", "lightning", "loop") for side in ("ddp", "ours")]
     measures = named(variants, "start", "run", "end")
-    return Row("whole-run", "python python/benchmarks/bench_whole_run.py", measures, 1, seconds, "--steps 1")
+    return Row("whole-run", "python python/benchmarks/bench_whole_run.py", measures, 3, seconds, "--steps 1")
 
 
 ROWS = [

@@ -151,6 +151,8 @@ class Ranks(Launch):
             def validation_step(self, x, index, dataloader_idx):
                 self.log("own", x.mean() + index)
                 self.log("all", x.mean() + index, sync_dist=True)
+                if index:
+                    self.log("late", x.mean(), sync_dist=True)
                 self.total.update(x)
                 self.outputs.append(x)
 
@@ -173,7 +175,7 @@ class Ranks(Launch):
 
         first, second = VALUES[:16], VALUES[:8]  # Each rank has two batches of the first loader, and one of the second.
         want = {"own/dataloader_idx_0": first[::2].mean() + 0.5, "own/dataloader_idx_1": second[::2].mean(),
-                "all/dataloader_idx_0": first.mean() + 0.5, "all/dataloader_idx_1": second.mean(),
+                "all/dataloader_idx_0": first.mean() + 0.5, "all/dataloader_idx_1": second.mean(), "late/dataloader_idx_0": first[8:].mean(),
                 "own most": 14**2, "mean most": (14**2 + 15**2) / 2, "total": first.sum() + second.sum()}
         for divides in False, True:
             self.assertEqual(figures(Validated, f"validated-{divides:d}", divides=divides), {name: float(x) for name, x in want.items()})

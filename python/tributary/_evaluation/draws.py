@@ -3,13 +3,14 @@
 import collections
 import random
 import types
-from typing import Any, Iterator, Sequence
+from typing import Any, Callable, Iterator, Sequence
 
 import numpy as np
 import torch
 
 from .._base.generators import OF_PYTHON, States, global_states
 from .._base.inspection import attributes_of
+from .._base.public import is_of_this_package
 from .._base.reach import CALLABLES, Reach, value_of
 from .._core.seeds import seed_all
 
@@ -19,6 +20,7 @@ SEARCHED = 5000  # objects in which generators are looked for, the nearest first
 LONGEST = 50  # A longer container holds data.
 METHODS = ("__call__", "__getitem__", "__getitems__", "forward")
 HOLD_NOTHING = {type(None), bool, int, float, str, types.MethodWrapperType, types.WrapperDescriptorType}
+HAVE_NO_FIELDS = {list, tuple, dict, set, types.CellType, types.MethodType}
 OFTEN_EMPTY = {dict, collections.OrderedDict, set}  # Each module has a dozen of these for its hooks.
 
 
@@ -50,7 +52,15 @@ def _held_by(x: Any, reach: Reach) -> Iterator[Any]:
         yield from (getattr(kind, name, None) for name in METHODS)
 
 
-def _reachable(roots: Sequence[Any]) -> list[Any]:
+def is_machinery(kind: type) -> bool:
+    """Reports whether a class is of this package alone, unlike our subclass of a library's `Trainer`.
+
+    A model leads to thousands of such objects through its trainer or its optimizer. Its steps draw from none of them.
+    """
+    return is_of_this_package(kind) and all(map(is_of_this_package, kind.__mro__[:-1]))
+
+
+def _reachable(roots: Sequence[Any], skips: Callable[[type], bool]) -> list[Any]:
     found = list(roots)
     reach = Reach()
     seen = set(map(id, (*found, *GLOBAL)))
@@ -63,7 +73,8 @@ def _reachable(roots: Sequence[Any]) -> list[Any]:
                 continue
             if (identity := id(held)) not in seen:
                 seen.add(identity)
-                found.append(held)
+                if not skips(kind):
+                    found.append(held)
     return found
 
 
@@ -74,11 +85,13 @@ def _is_generator(x: object) -> bool:
 class OwnGenerators(States):
     """The states of the generators that some objects hold, such as that of a collator with a seed."""
 
-    def __init__(self, *roots: Any) -> None:
-        found = _reachable(roots)
+    def __init__(self, *roots: Any, skips: Callable[[type], bool] = lambda _: False) -> None:
+        """The search leaves out the objects whose class `skips` selects."""
+        found = _reachable(roots, skips)
         super().__init__(list(filter(_is_generator, found)))
         # A collator of transformers makes its generator for its first batch.
-        holders = (attributes_of(x) for x in found if not issubclass(type(x), (type, types.ModuleType)))
+        objects = (x for x in found if type(x) not in HAVE_NO_FIELDS)
+        holders = (attributes_of(x) for x in objects if not issubclass(type(x), (type, types.ModuleType)))
         self._unset = [(fields, name) for fields in holders for name, x in list(fields.items()) if x is None]
 
     def _made(self) -> list[tuple[dict, str]]:

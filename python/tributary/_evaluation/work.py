@@ -16,7 +16,7 @@ from .._checks.checksums import checksum_of, checksum_of_whole
 from .._core.seeds import generators, seed_all, seed_of
 from . import reader, results
 from .autocast import AutocastWatch
-from .draws import OwnGenerators
+from .draws import OwnGenerators, is_machinery
 from .effects import CODE, Appended, Snapshot, append, forward_hook_of_script, name_of
 from .inputs import checksum_of_batch, checksums_of_copies, checksums_of_modules, own_weights
 from .other_threads import thread_of_script
@@ -113,7 +113,7 @@ class Work:
         self._first = self._read(0, 1)
         self._first_checksum = checksum_of_batch(self._first)  # The function may change the batch.
         with _inspecting():
-            self._of_model = OwnGenerators(evaluation.model, evaluation.function)
+            self._of_model = OwnGenerators(evaluation.model, evaluation.function, skips=is_machinery)
             sums = [checksum_of_whole(t) for t in self._weights]
             return digest(order, checksum_of(self._first), [int(x) for x in sums], evaluation.model.training)
 

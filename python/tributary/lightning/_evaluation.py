@@ -125,6 +125,18 @@ class DividedLoop:
                 with replacing(self._loop, _build_step_args_from_hook_kwargs=lambda *_: (batch,)):
                     own(None, *args)
 
+    def replay_unseen(self, batch: Any) -> bool:
+        """Repeats only the events of a batch of another rank, and reports whether it has any.
+
+        No hook or logger sees such a batch, so Lightning's bookkeeping is needed only for the first one of a rank.
+        """
+        if not isinstance(batch, _Events):
+            return False
+        with replacing(self._trainer.lightning_module, _current_fx_name=f"{self._stage}_step"):
+            with replacing(self._trainer._logger_connector, _first_loop_iter=False):
+                self._replay(batch)
+        return True
+
     def _replay(self, events: _Events) -> None:
         if self._logged is None or self._logged.results is not self._loop._results:  # Each rank has its own.
             self._logged = LoggedValues(self._trainer.lightning_module, self._loop._results, package_of(self._trainer))

@@ -15,7 +15,7 @@ import importlib
 import itertools
 import re
 import sys
-from typing import Any, Callable, ContextManager, Iterator
+from typing import Any, Callable, ContextManager, Iterable, Iterator
 
 import torch
 
@@ -145,7 +145,9 @@ class RankedLoop:
                 begun.restore()
             with self._turn_of(rank) as results:
                 for _, index in places:
-                    step(next(self._batches), index, loader, None)
+                    batch = next(self._batches)
+                    if not (index and self._divided and self._divided.replay_unseen(batch)):
+                        step(batch, index, loader, None)
                     for key, result in results.valid_items():
                         if is_synced(result) and result.meta.on_step:
                             self._of_steps[key, index].append(result._forward_cache)
@@ -205,11 +207,10 @@ class RankedLoop:
 
     def _snapshot(self) -> Snapshot:
         """Leaves out the metrics that DDP would combine, so that they get the updates of all ranks."""
-        package = sys.modules["torchmetrics"]
-        snapshot = Snapshot(self._roots(), [self._trainer])
-        kinds = package.Metric, package.MetricCollection
-        combined = [m for m in snapshot.modules if isinstance(m, kinds) and vars(m).get("sync_on_compute", True)]
-        return Snapshot(self._roots(), [self._trainer, *combined]) if combined else snapshot
+        ignored = [self._trainer, *_combined(self._trainer.lightning_module.modules())]
+        snapshot = Snapshot(self._roots(), ignored)
+        further = _combined(snapshot.modules)  # such as those of callbacks
+        return Snapshot(self._roots(), ignored + further) if further else snapshot
 
     def _log(self, own: Callable, key: str, *args: Any) -> None:
         """Adds the other ranks to a number with `sync_dist`."""
@@ -243,6 +244,13 @@ class RankedLoop:
                     for name in set(results._forked_name(x, False)):
                         figures[name].append(float(value))
         self._others.update(figures)
+
+
+def _combined(modules: Iterable[torch.nn.Module]) -> list:
+    """Returns the metrics that DDP would combine."""
+    package = sys.modules["torchmetrics"]
+    kinds = package.Metric, package.MetricCollection
+    return [m for m in modules if isinstance(m, kinds) and vars(m).get("sync_on_compute", True)]
 
 
 @contextlib.contextmanager

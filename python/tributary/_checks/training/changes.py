@@ -19,7 +19,7 @@ from ..._core.model import is_sharded
 from ..samples import Samples, can_sample, differs, near, sample
 from .check import UnguardedCheck
 
-# A process watches copies of the model between these two of its steps.
+# The leader watches copies of the model between these two of its steps.
 COPIES_FROM = 8
 COPIES_UNTIL = 256
 
@@ -110,7 +110,7 @@ class Changes(UnguardedCheck):
     @guarded
     def _check_copies(self) -> None:
         """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
-        if self._checks == COPIES_FROM:
+        if self._checks == COPIES_FROM and self._member.leads:  # All run the same script, and the search is slow.
             self._copies = [(weakref.ref(p), sample(p).clone()) for p in self._find_copies()]
         if self._copies:
             # Another thread may train such a model, and torch crashes if one thread reads grad while another clears it.
