@@ -1,6 +1,7 @@
 """The search for schedulers and copies of the model among the objects of the process."""
 
 import abc
+import gc
 import sys
 import threading
 import unittest
@@ -9,7 +10,7 @@ import torch
 
 from cluster import HANG_SECONDS
 from test_epochs import Jobs, network, numbered
-from tributary._base.heap import direct_instances_of, instances_of
+from tributary._base.heap import collect_if_near, direct_instances_of, instances_of
 from tributary._checks.training.changes import COPIES_FROM
 
 
@@ -29,6 +30,15 @@ class Search(unittest.TestCase):
         objects = Base(), Derived(), Proxy()
         self.assertEqual(set(map(id, instances_of(Base))), set(map(id, objects[:2])))
         self.assertEqual(list(map(id, direct_instances_of(Base))), [id(objects[0])])
+
+    def test_a_full_collection_is_made_only_when_it_is_near(self):
+        gc.collect()
+        for young_collections, full in (0, 0), (gc.get_threshold()[2] // 2, 1):
+            for _ in range(young_collections):
+                gc.collect(1)
+            before = gc.get_stats()[2]["collections"]
+            collect_if_near()
+            self.assertEqual(gc.get_stats()[2]["collections"] - before, full)
 
     def test_another_thread_finishes_its_tuple(self):
         """The other thread completes one tuple, and begins the next, whenever the search calls or returns."""

@@ -7,13 +7,12 @@ import operator
 from typing import Any, Callable, Iterator
 
 
-@functools.cache
-def collect_once() -> None:
-    """Does the full garbage collection that the imports and the script's setup have brought near.
+def collect_if_near() -> None:
+    """Does the next full garbage collection now, if the imports and the script's setup have gone half the way to it.
 
     Before a job, all its processes collect at the same time. Later, each of them would delay a step of all the others.
     """
-    if gc.isenabled():
+    if gc.isenabled() and 2 * gc.get_count()[2] >= gc.get_threshold()[2]:
         gc.collect()
 
 
