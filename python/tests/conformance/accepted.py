@@ -144,9 +144,10 @@ def repeated_step(d, run):
 
 
 def second_call(d, run):
-    # The script's other callbacks have the same state in all processes.
+    # The script's other callbacks have the same state and figures in all processes.
     is_checkpoint = d.place.startswith(("OwnModelCheckpoint.", "OwnNamed."))
-    return (d.role, d.kind) == ("survivor", "repeats") and is_checkpoint
+    sees_own_rank = d.place.startswith("OwnEarlyStopping.") and run.options["monitor"] == "loss" and not run.options["sync_dist"]
+    return (d.role, d.kind) == ("survivor", "repeats") and (is_checkpoint or sees_own_rank)
 
 
 def later_launch(d, run):
@@ -212,7 +213,7 @@ ROWS = [
         "make no update."),
     Row("lightning", second_call,
         "A new leader runs a hook of an epoch's end a second time if it belongs to a subclass of `ModelCheckpoint`, or if "
-        "the callback's saved state differs from the last leader's. What that call does to the module is undone."),
+        "the callback's saved state or monitored figure differs from the last leader's. What that call does to the module is undone."),
     Row("", rolled_back,
         "After a rollback, every process runs the hooks of the repeated steps again."),
     Row("", killed_after_the_end,

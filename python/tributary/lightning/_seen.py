@@ -4,8 +4,9 @@ That process has run them already. It repeats the end of the step only for Light
 write in the leader alone. In place of each hook of the script, it repeats what that hook did to the trainer.
 
 All hooks run again after a rollback. Otherwise a hook runs again in two cases. That of a subclass of ModelCheckpoint is
-the save which the last leader may not have made. And a callback whose state is large, or differs from the leader's, has
-gone back to a state that has yet to see the hook. What the second call does to the module and to variables is undone.
+the save which the last leader may not have made. And a callback whose state is large, or whose state or monitored
+figure differs from the leader's, has gone back to a state that has yet to see the hook. What the second call does to
+the module and to variables is undone.
 """
 
 import contextlib
