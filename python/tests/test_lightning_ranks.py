@@ -168,6 +168,16 @@ class Ranks(Launch):
             def on_validation_epoch_end(self):
                 self.log("most", self.all_gather(torch.cat(self.outputs)).max())
 
+        class Reducing(Validated):
+            def on_validation_epoch_end(self):
+                self.log("most", self.trainer.strategy.reduce(torch.cat(self.outputs).sum(), reduce_op="sum"))
+
+        class Running(Validated):
+            def validation_step(self, x, index, dataloader_idx):
+                self.log("of the batch", self.total(x))
+                if index:
+                    self.log("so far", self.total.compute())
+
         def figures(kind, job, **options):
             module = kind(total=torchmetrics.SumMetric(), outputs=[])
             trainer = self.fit(module, job, held_out=[DataLoader(VALUES, 4), DataLoader(VALUES[:8], 4)], limit_val_batches=2, **options)
@@ -180,6 +190,10 @@ class Ranks(Launch):
         for divides in False, True:
             self.assertEqual(figures(Validated, f"validated-{divides:d}", divides=divides), {name: float(x) for name, x in want.items()})
         self.assertEqual(figures(Gathering, "gathered")["most"], 15**2)
+        self.assertEqual(figures(Reducing, "reduced")["most"], VALUES[:8].sum() * 2 + VALUES[8:16].sum())
+        for divides in False, True:
+            with self.assertRaisesRegex(tributary.Refused, r"validation_step calls compute\(\) of SumMetric"):
+                figures(Running, f"running-{divides:d}", divides=divides)
         describe = job_queries.describe
         with mock.patch.object(job_queries, "describe", lambda *args: describe(*args)._replace(seed=None)):
             self.assertEqual(figures(Validated, "validated-0", max_epochs=2)["own/dataloader_idx_0"], VALUES[:8].mean() + 0.5)
@@ -241,7 +255,12 @@ class Ranks(Launch):
             def on_after_backward(self):
                 self.shown = self.trainer.callback_metrics["all"] if self.follows else self.all_gather(self.weight.grad)
 
-        for kind, text in {Early: "acts on 'all' before the step's update", Late: "sets self.scale, .* by 'own', which differs by rank",
+        class Reducing(Steered):
+            def training_step(self, x):
+                return super().training_step(x) / (1 if self.follows else self.trainer.strategy.reduce(x.sum()))
+
+        for kind, text in {Reducing: "strategy.reduce in a training batch",
+                           Early: "acts on 'all' before the step's update", Late: "sets self.scale, .* by 'own', which differs by rank",
                            ByBatch: "sets self.scale, .* from one rank's batch", Gathering: "all_gather in a training batch",
                            InTheLoss: "may compute the loss by 'of the epoch'", Deciding: "decides for all processes by 'own'"}.items():
             with self.subTest(text):

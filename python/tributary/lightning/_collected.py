@@ -12,7 +12,7 @@ import torch
 from .._base.guard import guarded
 from .._base.script_files import is_library
 
-COMBINES = re.compile(r"^[^#\n]*(\bsync_dist\s*=\s*True|\.all_gather\()", re.MULTILINE)
+COMBINES = re.compile(r"^[^#\n]*(\bsync_dist\s*=\s*True|\.all_gather\(|strategy\.reduce\()", re.MULTILINE)
 
 
 def _mark_of(x: Any) -> object:

@@ -26,10 +26,12 @@ from ..errors import Refused
 from ._code import is_scripts, reached
 from ._contract import package_of
 from ._evaluation import DividedLoop
+from ._rank_metrics import RankMetrics
 from ._shares import Shares, is_shared_by_ddp
 from ._sums import REDUCTIONS, is_synced
 
 GATHERS = re.compile(r"all_?gather|gather_(object|all)|all_reduce|synchronize_|^(get_)?world_size$")
+IN_A_BATCH = re.compile(r"_step$|_batch_")  # finds the names of such hooks
 
 
 class RankedLoop:
@@ -115,10 +117,24 @@ class RankedLoop:
             stack.enter_context(replacing(results, update_metrics=functools.partial(self._log, results.update_metrics)))
             is_distributed = {"_distributed_is_initialized": lambda: bool(self._shares and self._trainer.evaluating)}
             stack.enter_context(replacing(sys.modules[type(results).__module__], **is_distributed))
+            for metric in _combined(RankMetrics(self._trainer).by_name.values()):
+                compute = functools.partial(self._compute, metric, metric.compute, metric._update_count)
+                stack.enter_context(replacing(metric, compute=compute))
             try:
                 return own()
             finally:
                 self._results, self._states, self._batches = {}, {}, iter(())
+
+    def _compute(self, metric: Any, own: Callable, updates_before: int) -> Any:
+        """Refuses a running figure. Under DDP it has the ranks' batches so far, and here the ranks take turns."""
+        hook = self._trainer.lightning_module._current_fx_name or ""
+        is_combined = metric._to_sync and not metric.dist_sync_on_step  # `forward` computes its batch alone.
+        if self._shares and is_combined and metric._update_count != updates_before and IN_A_BATCH.search(hook):
+            raise Refused(
+                f"{hook} calls compute() of {type(metric).__name__}, which would cover other batches than under DDP: "
+                f"pass the metric itself to self.log, or compute it in on_{self._stage}_epoch_end"
+            )
+        return own()
 
     def evaluation_step(self, own: Callable, batch: Any, index: int, loader: int, *args: Any) -> None:
         """Runs a batch of rank 0, and before the first one those of the other ranks."""
@@ -266,4 +282,4 @@ def _gathers(owners: list, *hooks: str) -> bool:
     """Reports whether hooks may gather from other processes, or write a file for each of them."""
     code = reached(owners, hooks)
     writes_by_rank = code.words & {"global_rank", "local_rank"} and code.words & {"save", "open", "to_csv", "dump"}
-    return bool(writes_by_rank) or any(map(GATHERS.search, code.words))
+    return bool(writes_by_rank) or code.words >= {"strategy", "reduce"} or any(map(GATHERS.search, code.words))
