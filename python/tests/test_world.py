@@ -179,6 +179,8 @@ class Source(unittest.TestCase):
             "os.getenv('WORLD_SIZE')\nrate = base * cfg['num_gpus']": "a.py:2,1",
             "rate *= max(1, torch.cuda.device_count())": "a.py:1",
             "rate = base * args.world_size ** 0.5": "a.py:1",
+            "if parallel:\n n = max(1, self.trainer.strategy.num_processes)\n size = int(size / n)": "a.py:3,2",
+            "print(trainer.num_devices)\nsize //= trainer.num_devices": "a.py:2",
             "device = index % torch.cuda.device_count()": "",
             "loss / num_tasks  # get_world_size()": "",
             "os.environ['WORLD_SIZE'] = '1'": "",

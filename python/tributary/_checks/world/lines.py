@@ -12,13 +12,13 @@ from ..._base.threads import without_warnings
 Place = tuple[str, int]  # a file and a line
 
 _READ = re.compile(r"get_world_size|WORLD_SIZE|device_count")
-_SIZE = re.compile(r"world_?size", re.IGNORECASE)
+_SIZE = re.compile(r"world_?size|^num_devices$", re.IGNORECASE)
 # These names have other meanings too, so they count only in a script that reads the size somewhere.
 _COUNT = re.compile(r"num_(processes|replicas|tasks)|n(um)?_?gpus?|device_count", re.IGNORECASE)
 _COLLECTIVE = re.compile(r"all_gather|all_reduce|all_to_all|reduce_scatter")
 _BATCH_NORM = re.compile(r"SyncBatchNorm|convert_sync_batchnorm")
 # Only files with one of these words are parsed. Case and underscores do not count.
-_WORDS = ("worldsize", "ngpu", "numgpu", "devicecount", "numprocesses", "numreplicas", "numtasks")
+_WORDS = ("worldsize", "ngpu", "numgpu", "devicecount", "numprocesses", "numreplicas", "numtasks", "numdevices")
 _OWNERS = ("tributary", "fabric")  # Their `world_size` is the job's.
 _KINDS = {ast.Assign, ast.AugAssign, ast.BinOp, ast.Call, ast.Subscript, ast.Attribute, ast.ImportFrom}
 
@@ -97,7 +97,9 @@ def _text(node: ast.AST) -> str:
 
 
 def _read_by(node: ast.AST) -> str:
-    """Returns the name of the function or environment variable from which a node reads the size, or ""."""
+    """Returns the name of the function, attribute or environment variable from which a node reads the size, or ""."""
+    if isinstance(node, ast.Attribute) and (_name(node.value), node.attr) == ("strategy", "num_processes"):
+        return node.attr  # Only Lightning's parallel strategies have it.
     if isinstance(node, ast.Call):
         name = _text(node.args[0]) if node.args and _name(node) in ("get", "getenv") else _name(node)
     elif isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Load):

@@ -1,10 +1,10 @@
 """Warns a script that sees fewer processes than a step has batches, and names the lines that depend on that.
 
 One process does so when a job of several ranks is created. It names lines that multiply or divide by the world size, or
-that read `get_world_size`, `WORLD_SIZE` or `device_count`, unless the script calls `tributary.world_size()`. If torch's
-group has only some of a step's batches, it also names `all_reduce`, `all_gather`, `all_to_all`, `reduce_scatter` and,
-in a model with batch norm, `SyncBatchNorm`. Installed packages are left out, except for the one that calls `wrap`.
-Notebook cells and DiLoCo with fragments are not checked.
+that read `get_world_size`, `WORLD_SIZE`, `device_count` or `strategy.num_processes`, unless the script calls
+`tributary.world_size()`. If torch's group has only some of a step's batches, it also names `all_reduce`, `all_gather`,
+`all_to_all`, `reduce_scatter` and, in a model with batch norm, `SyncBatchNorm`. Installed packages are left out, except
+for the one that calls `wrap`. Notebook cells and DiLoCo with fragments are not checked.
 """
 
 import logging
