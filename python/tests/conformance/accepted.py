@@ -21,7 +21,8 @@ INTRODUCTION = """\
 <!-- Generated: edit python/tests/conformance/accepted.py, and run `python -m conformance` in python/tests. -->
 
 Under `tributary run`, a script for [`Trainer`, Lightning or Accelerate](../frameworks.md) sees the same hooks and
-values as under DDP, and saves the same files. The leader is the process that logs and saves, like DDP's rank 0.
+values as under DDP, and saves the same files. The leader is the process that logs and saves, like DDP's rank 0. For
+Accelerate, that holds on the same batches: `opt.epochs` shuffles in its own way, and does not pad an epoch's last step.
 
 A [test](../../python/tests/conformance/__init__.py) checks this with random configurations. It compares a job with plain
 DDP, and then with runs in which a process is killed, the launcher gets a signal, or the job rolls back. It accepts only
@@ -136,7 +137,8 @@ def repeated_step(d, run):
     if d.step > run.failure.step + 1:
         return False
     if run.options["framework"] == "hf":
-        return run.failure.how == "rollback" and d.field == ("weights",) and d.place in ("on_epoch_begin", "on_step_begin")
+        is_result = d.field == ("weights",) or d.field == ("history",) and run.options["gradients"] == "logged"  # in the update
+        return run.failure.how == "rollback" and is_result and d.place in ("on_epoch_begin", "on_step_begin")
     if run.failure.how == "rollback" and d.step < run.failure.step and d.field in (("metrics", "total"), ("metrics", "total_step")):
         return d.place in BATCH_HOOKS - {"on_train_batch_end"}
     hooks = BATCH_HOOKS | {"on_train_epoch_start"} if run.failure.how == "rollback" else BATCH_HOOKS
