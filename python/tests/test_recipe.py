@@ -71,9 +71,9 @@ class Recipe(Jobs):
             (epochs(numbered(128), 4, accumulate=4), 4, "32 examples (2 ranks, 4 batches of 4); 12 steps are 3 epochs"),
             (lambda opt: opt.loader(numbered(82), 4, seed=0), 2, "16 examples (2 ranks, 2 batches of 4); 12 steps are 2.4 epochs"),
             (lambda opt: opt.loader(weighted, seed=0), 1, "8 examples (2 ranks, 1 batch of 4); 12 steps are 4 epochs"),
-            (epochs(uneven), 1, "2 batches (2 ranks, 1 batch); 12 steps are 6 epochs"),
-            (epochs(numbered(6), 4), 1, "2 batches (2 ranks, 1 batch); 12 steps are 12 epochs"),
-            (lambda opt: opt.loader(Stream, seed=0), 3, "6 batches (2 ranks, 3 batches); the job has 12 steps"),
+            (epochs(uneven), 1, "2 batches (2 ranks, 1 batch each); 12 steps are 6 epochs"),
+            (epochs(numbered(6), 4), 1, "2 batches (2 ranks, 1 batch each); 12 steps are 12 epochs"),
+            (lambda opt: opt.loader(Stream, seed=0), 3, "6 batches (2 ranks, 3 batches each); the job has 12 steps"),
             (own, 1, "2 ranks; the job has 12 steps"),
         ]):
             with self.subTest(want), recipes() as lines, warnings() as warned:

@@ -28,7 +28,8 @@ def refuse_shifting_index(member: Member, optimizer: torch.optim.Optimizer, ever
         member.refuse(
             "shifting-index",
             f"job {member.job!r}: {finding}, and that index shifts when a process restarts or takes over a rank: "
-            f"compute with {way}, and call step() after the last batch of a step, as in `if i % 4 == 3`",
+            f"to accumulate, call step() after a step's last batch, as in `if i % 4 == 3`; "
+            f"for anything else, compute with {way}",
         )
 
 

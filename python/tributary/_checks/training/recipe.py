@@ -106,7 +106,7 @@ def _contents(ranks: int, processes: int, data: Data | None) -> str:
     each = _count(data.batches, "batch", "batches")
     batches = ranks * processes * data.batches
     if data.size is None:
-        return f"{_count(batches, 'batch', 'batches')} ({workers}, {each})"
+        return f"{_count(batches, 'batch', 'batches')} ({workers}, {each} each)"
     return f"{_count(batches * data.size, 'example')} ({workers}, {each} of {data.size})"
 
 
