@@ -174,12 +174,11 @@ class Ranks(Launch):
 
         class Running(Validated):
             def validation_step(self, x, index, dataloader_idx):
-                self.log("of the batch", self.total(x))
-                if index:
-                    self.log("so far", self.total.compute())
+                self.log("of the batch", self.total(x) + self.extremes(x)["raw"])
+                self.log("so far", self.total.compute())
 
         def figures(kind, job, **options):
-            module = kind(total=torchmetrics.SumMetric(), outputs=[])
+            module = kind(total=torchmetrics.SumMetric(), extremes=torchmetrics.wrappers.MinMaxMetric(torchmetrics.MeanMetric()), outputs=[])
             trainer = self.fit(module, job, held_out=[DataLoader(VALUES, 4), DataLoader(VALUES[:8], 4)], limit_val_batches=2, **options)
             return {name: float(x) for name, x in trainer.callback_metrics.items()}
 

@@ -15,6 +15,7 @@ import importlib
 import itertools
 import re
 import sys
+import traceback
 from typing import Any, Callable, ContextManager, Iterable, Iterator
 
 import torch
@@ -128,8 +129,8 @@ class RankedLoop:
     def _compute(self, metric: Any, own: Callable, updates_before: int) -> Any:
         """Refuses a running figure. Under DDP it has the ranks' batches so far, and here the ranks take turns."""
         hook = self._trainer.lightning_module._current_fx_name or ""
-        is_combined = metric._to_sync and not metric.dist_sync_on_step  # `forward` computes its batch alone.
-        if self._shares and is_combined and metric._update_count != updates_before and IN_A_BATCH.search(hook):
+        is_running = self._shares and metric._update_count != updates_before and IN_A_BATCH.search(hook)
+        if is_running and not _is_in_forward():
             raise Refused(
                 f"{hook} calls compute() of {type(metric).__name__}, which would cover other batches than under DDP: "
                 f"pass the metric itself to self.log, or compute it in on_{self._stage}_epoch_end"
@@ -267,6 +268,12 @@ def _combined(modules: Iterable[torch.nn.Module]) -> list:
     package = sys.modules["torchmetrics"]
     kinds = package.Metric, package.MetricCollection
     return [m for m in modules if isinstance(m, kinds) and vars(m).get("sync_on_compute", True)]
+
+
+def _is_in_forward() -> bool:
+    """Reports whether a metric is computing the value of one batch, for which a wrapper asks its inner metrics."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    return any(frame.f_code.co_qualname == "Metric.forward" for frame in frames)
 
 
 @contextlib.contextmanager
