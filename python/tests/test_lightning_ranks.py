@@ -191,7 +191,7 @@ class Ranks(Launch):
         self.assertEqual(figures(Gathering, "gathered")["most"], 15**2)
         self.assertEqual(figures(Reducing, "reduced")["most"], VALUES[:8].sum() * 2 + VALUES[8:16].sum())
         for divides in False, True:
-            with self.assertRaisesRegex(tributary.Refused, r"validation_step calls compute\(\) of SumMetric"):
+            with self.assertRaisesRegex(tributary.Refused, r"a batch logs 'so far' after compute\(\) of SumMetric"):
                 figures(Running, f"running-{divides:d}", divides=divides)
         describe = job_queries.describe
         with mock.patch.object(job_queries, "describe", lambda *args: describe(*args)._replace(seed=None)):

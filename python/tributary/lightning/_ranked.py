@@ -32,7 +32,7 @@ from ._shares import Shares, is_shared_by_ddp
 from ._sums import REDUCTIONS, is_synced
 
 GATHERS = re.compile(r"all_?gather|gather_(object|all)|all_reduce|synchronize_|^(get_)?world_size$")
-IN_A_BATCH = re.compile(r"_step$|_batch_")  # finds the names of such hooks
+IN_A_BATCH = re.compile(r"_step|_batch_")  # finds the names of such hooks
 
 
 class RankedLoop:
@@ -64,6 +64,7 @@ class RankedLoop:
         self._states: dict[int, Snapshot] = {}  # by rank, if the batches change the script's objects
         self._of_steps: dict[tuple[str, int], list] = collections.defaultdict(list)  # by key and batch
         self._index = 0  # of rank 0's batch
+        self._running = ""  # the class of a metric that the script has computed since that batch began
         self.has_split = False
 
     @property
@@ -127,14 +128,9 @@ class RankedLoop:
                 self._results, self._states, self._batches = {}, {}, iter(())
 
     def _compute(self, metric: Any, own: Callable, updates_before: int) -> Any:
-        """Refuses a running figure. Under DDP it has the ranks' batches so far, and here the ranks take turns."""
-        hook = self._trainer.lightning_module._current_fx_name or ""
-        is_running = self._shares and metric._update_count != updates_before and IN_A_BATCH.search(hook)
-        if is_running and not _is_in_forward():
-            raise Refused(
-                f"{hook} calls compute() of {type(metric).__name__}, which would cover other batches than under DDP: "
-                f"pass the metric itself to self.log, or compute it in on_{self._stage}_epoch_end"
-            )
+        """Notes a running figure. Under DDP it has the ranks' batches so far, and here the ranks take turns."""
+        if self._shares and metric._update_count != updates_before and not _is_in_forward():
+            self._running = type(metric).__name__
         return own()
 
     def evaluation_step(self, own: Callable, batch: Any, index: int, loader: int, *args: Any) -> None:
@@ -144,6 +140,7 @@ class RankedLoop:
         if index == 0:
             self._run_others(own, loader)
         self._index = index
+        self._running = ""
         own(next(self._batches), index, loader, *args)
 
     def _run_others(self, step: Callable, loader: int) -> None:
@@ -238,6 +235,11 @@ class RankedLoop:
             raise Refused(
                 f"{meta.fx} logs {meta.name!r} for one rank's share of the data, and its loaders cannot be divided "
                 "into shares here: log it with sync_dist=True, so that it covers all data"
+            )
+        if self._shares and self._running and result.is_tensor and IN_A_BATCH.search(meta.fx):
+            raise Refused(
+                f"a batch logs {meta.name!r} after compute() of {self._running}, which covers other batches than "
+                f"under DDP: pass the metric itself to self.log, or compute it in on_{self._stage}_epoch_end"
             )
         if not is_synced(result):
             return
