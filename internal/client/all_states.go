@@ -73,6 +73,7 @@ func (w *Worker) loadStates(ctx context.Context, ranks int, step uint64, load fu
 // counts as gone.
 func (r Reader) FetchStates(ctx context.Context, p *plan.Pipeline, ranks int) (States, error) {
 	f := stateFetcher{fetcher: newFetcher(r.Data, r.Control, p, optim.Eval, r.name()), states: States{Heads: make([][]byte, ranks)}}
+	f.needsEnd = true
 	f.start(0, 0, again) // It follows the job's decisions, and wants no chunk.
 	for rank := range ranks {
 		f.missing = append(f.missing, rank)

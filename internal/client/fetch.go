@@ -119,6 +119,7 @@ type fetcher struct {
 	led           ledger.Follower
 	hasAsked      bool // it has requested decisions
 	heard         bool // the number of decisions is known
+	needsEnd      bool // it reads what only a job that has ended has
 	timeline      uint64
 	params        packed.Vector // if empty, it is allocated when the first chunk arrives
 	follows       *following    // set by Follow; if nil, the model must not change during the read
@@ -182,8 +183,8 @@ func (f *fetcher) ended() bool {
 // halted reports whether an error has ended the job. A job whose tables are full has halted too, but at a checkpoint.
 func (f *fetcher) halted() bool { return f.led.Halted && !protocol.Full(&f.led.State) }
 
-// live reports whether the model can be read while its job runs.
-func (f *fetcher) live() bool { return f.pipe.Closing.Fragments > 0 }
+// live reports whether the read can succeed while the job runs.
+func (f *fetcher) live() bool { return f.pipe.Closing.Fragments > 0 && !f.needsEnd }
 
 // latest reports whether the fetcher requests the shards' latest version instead of a specific one.
 func (f *fetcher) latest() bool {

@@ -267,6 +267,19 @@ func TestFetchRewound(t *testing.T) {
 	}
 }
 
+// The model of a job with fragments can be read while it runs. Its last states cannot, and the reader must not wait for them.
+func TestFetchStatesOfRunningFragments(t *testing.T) {
+	a := newArchive(t, false)
+	a.pipe.Closing.Fragments = 2
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := (Reader{Data: a, Control: a}).FetchStates(ctx, a.pipe, 1); !errors.Is(err, ErrRunning) {
+			t.Errorf("got %v, want that the job is running", err)
+		}
+	})
+}
+
 func TestFetchWaits(t *testing.T) {
 	// A stopped job is read at the step of its stop, once the cut is there.
 	a := newArchive(t, false)
