@@ -24,6 +24,7 @@ import resource
 import signal
 import sys
 import tempfile
+import time
 import traceback
 import unittest
 
@@ -166,16 +167,16 @@ def kill_children_of(pid):
 
 
 def run_all(names, options, folder):
-    """Yields the name, success, report and CPU time of each process as it ends."""
+    """Yields the name, success, report, CPU time and elapsed time of each process as it ends."""
     waiting, running = list(names), {}
     while waiting or running:
         while waiting and len(running) < options.jobs:
             name = waiting.pop(0)
-            running[start(name, options, folder)] = name
+            running[start(name, options, folder)] = name, time.monotonic()
         pid, status, usage = os.wait4(-1, 0)
         if pid not in running:
             continue
-        name = running.pop(pid)
+        name, began = running.pop(pid)
         if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
             kill_children_of(pid)
             with open(folder / f"{name}.log", "a") as log:
@@ -185,7 +186,7 @@ def run_all(names, options, folder):
         report = json.loads(file.read_text()) if file.exists() else {"costs": {}, "skipped": [], "deferred": []}
         for i, test in enumerate(report["deferred"]):
             waiting.insert(3 * i, test)  # The modules in between use the processors while these tests wait.
-        yield name, passed, report, usage.ru_utime + usage.ru_stime
+        yield name, passed, report, usage.ru_utime + usage.ru_stime, time.monotonic() - began
 
 
 def default_timeout():
@@ -217,11 +218,12 @@ def main():
     costs, failed = {}, []
     with tempfile.TemporaryDirectory(prefix="tributary-tests-") as path:
         folder = pathlib.Path(path)
-        for name, passed, report, seconds in run_all(names, options, folder):
+        for name, passed, report, seconds, elapsed in run_all(names, options, folder):
             costs.update(report["costs"])
             if options.verbose or not passed:
                 print((folder / f"{name}.log").read_text(errors="replace"))
-            print(f"{'ok' if passed else 'FAIL':4} {name}: {len(report['costs'])} tests, {seconds:.1f} s of CPU")
+            result = "ok" if passed else "FAIL"
+            print(f"{result:4} {name}: {len(report['costs'])} tests, {elapsed:.0f} s, {seconds:.1f} s of CPU")
             for reason in sorted(set(report["skipped"])):
                 print(f"     {report['skipped'].count(reason)} skipped: {reason}")
             if not passed:
