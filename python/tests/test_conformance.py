@@ -94,20 +94,24 @@ class Seeds(unittest.TestCase):
     def test_trainer_runs_again_after_an_evaluation_without_a_save(self):
         self.check("hf:41", Failure("kill", "result", 4, True), stateful=True, save="best", eval="epoch", epochs=2)
 
+    @long
     def test_trainer_runs_again_after_its_last_checkpoint_was_deleted(self):
         """The optimizer is in the workers, so a later process lacks its state."""
         self.check("hf:9342", Failure("SIGINT", "result", 4, True))
 
+    @long
     def test_trainer_goes_back_to_its_evaluation_on_start(self):
         self.check("hf:9315", Failure("rollback", "on_log", 3, True))
 
     def test_trainer_finds_a_best_checkpoint_that_precedes_its_evaluation(self):
         self.check("hf:50", Failure("kill", "result", 6, True), save="steps", every=2, eval="epoch", limit=1, best=False, ask=None)
 
+    @long
     def test_trainer_repeats_an_evaluation_once_that_on_log_also_requests(self):
         self.check("hf:1029", Failure("stay away", "on_evaluate", 4, True), ask="should_evaluate", ask_in="on_log", ask_at=2,
                    eval="steps", every=2, log="steps", log_every=2, max_steps=4, patience=0)
 
+    @long
     def test_trainer_repeats_a_save_in_training_mode(self):
         """The other process has already helped with the evaluation that follows that save."""
         self.check("hf:7001", Failure("stay away", "on_evaluate", 3, True), save="steps", every=3, eval="epoch", accumulate=3, batches=3)
@@ -160,11 +164,13 @@ class Seeds(unittest.TestCase):
         self.assertRegex(runs["failure-1"].log, "(?s)stopped at step 4 .*finished after 4 steps")
         self.assertNotIn("failed, restart", runs["failure-1"].log)
 
+    @long
     def test_lightning_stops_within_its_first_step(self):
         """The only checkpoint is that of on_train_end."""
         self.check("lightning:5003", Failure("SIGTERM", "on_fit_end", 0, True), Failure("stay away", "on_save_checkpoint", 0, True),
                    **WITHIN_A_STEP, ask_at=0, save="steps", last=True, logger="csv", test=True)
 
+    @long
     def test_lightning_keeps_its_folder_through_a_restart_in_the_first_step(self):
         self.check("lightning:1024", Failure("kill", "on_before_backward", 0, True), logger="csv", save="steps")
 

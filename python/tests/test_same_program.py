@@ -15,7 +15,7 @@ import torch
 from torch.utils.data import DataLoader, Subset, TensorDataset
 
 import tributary
-from cluster import HANG_SECONDS, PS
+from cluster import HANG_SECONDS, PS, long
 from test_external import WithJobs
 from test_run import Launch
 from tributary._checks.training.examples import digest_of_examples
@@ -143,7 +143,12 @@ print("site", noise.random(), random.random())
         for kind in "wrap", "learner":
             out = self.run_to_end("-n", "2", "--fresh", "fit.py", kind, "before", code=1)
             self.assertRegex(out, "refused.*its first 8 are those of another process.*same-batches")
-        for order in "after", "fixed", "shared by tasks":
+        self.run_to_end("-n", "2", "--fresh", "fit.py", "wrap", "after")
+
+    @long
+    def test_own_batches_that_only_look_alike_are_accepted(self):
+        self.script(OWN_BATCHES, start="")
+        for order in "fixed", "shared by tasks":
             self.run_to_end("-n", "2", "--fresh", "fit.py", "wrap", order)
 
     def test_unseeded_folds_are_equal_in_all_processes_after_a_kill(self):
