@@ -132,3 +132,15 @@ func TestManyServersAreAskedLessOften(t *testing.T) {
 	x.tick(retry)
 	x.wantAsked(wire.Where, 0, 1)
 }
+
+// A shard that aggregates early may hold a rank's next chunks from an earlier attempt. It would then answer that the rank
+// has nothing to do, and lost acknowledgements would keep the window closed for ever.
+func TestProbeOfAnAtomicStepSaysWhatWasSent(t *testing.T) {
+	x := pushing(t, func(p *plan.Worker) { p.Streaming = false })
+	x.tick(maxBackoff * retry)
+	for _, h := range x.wantAsked(wire.AskPush, 0, 1, 2) {
+		if sent, _ := wire.SentChunksOf(&h); int(sent.Count) != x.plan.Window {
+			t.Errorf("shard %d is told of %d sent chunks, want %d", h.Shard, sent.Count, x.plan.Window)
+		}
+	}
+}

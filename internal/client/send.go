@@ -221,7 +221,7 @@ func (p *pushes) probe(c *contribution) {
 	for _, k := range c.probes.choose(p.core, unapplied) {
 		h := p.header(wire.AskPush)
 		h.Rank, h.Step, h.Seq = uint32(c.Rank), c.Step, p.seq
-		if !p.plan.Streaming && c.windows.bounds(k) {
+		if !p.plan.Streaming {
 			wire.SentChunks{Count: uint32(c.next[k] - p.ranges[k].Lo)}.Put(&h)
 		}
 		p.toShard(k, h, nil)
