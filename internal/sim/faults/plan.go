@@ -206,6 +206,9 @@ func (p *Plan) drawEncodings(d *dice) {
 		return
 	}
 	p.Push = []job.EncodingName{job.BF16, job.F16, job.Int8}[d.pick(0, 2)]
+	if p.Push == job.F16 && p.Aggregate.Rule == "igb" { // The gradients grow with the parameters.
+		p.Push = job.BF16
+	}
 	if p.Closing.Who == round.Decided && (p.Rule == "sgd" || p.Rule == "adamw" || p.Rule == "lamb" || p.Rule == "schedule_free_sgd") {
 		p.Push = []job.EncodingName{job.TopK, job.Sign}[d.pick(0, 1)]
 	}
