@@ -9,8 +9,8 @@ import (
 )
 
 // A write returns as soon as its bytes are in the system's buffer, and TCP's own estimates of the rate are fooled by
-// bursts and by delayed acknowledgements. So a wait is measured directly: bytes that were unsent at one time are still
-// there at a later one, although the peer has room for them and others have arrived.
+// bursts and by delayed acknowledgements. So a wait is measured directly: the socket has unsent bytes at two times,
+// although the peer has room for them, and only a part of those that it held at first has arrived meanwhile.
 const (
 	firstLook, rarestLook = time.Millisecond, 64 * time.Millisecond
 	// leastWatched is the length from which a write can leave a backlog that matters.
@@ -24,6 +24,7 @@ const (
 // backlog is the state of the outgoing bytes of a connection.
 type backlog struct {
 	unsent    int64 // bytes that wait for the network, and not for the peer
+	inFlight  int64 // bytes that were sent and are not acknowledged; most of a slow link's backlog is in its queues
 	delivered int64 // in all
 }
 
@@ -46,7 +47,7 @@ func newWaitMeter(nc net.Conn, budget *coding.Budget) *waitMeter {
 		m.look = func() (sum backlog) {
 			for _, s := range sockets {
 				b := backlogOf(s)
-				sum = backlog{sum.unsent + b.unsent, sum.delivered + b.delivered}
+				sum = backlog{sum.unsent + b.unsent, sum.inFlight + b.inFlight, sum.delivered + b.delivered}
 			}
 			return sum
 		}
@@ -113,7 +114,7 @@ func (m *waitMeter) lookAgain(after time.Duration) {
 	defer m.mu.Unlock()
 	b, now := m.look(), time.Now()
 	delivered := b.delivered - m.seen.delivered
-	waits := b.unsent > 0 && delivered < m.seen.unsent
+	waits := b.unsent > 0 && delivered < m.seen.unsent+m.seen.inFlight
 	if waits && delivered > 0 {
 		m.waitedLocked(m.since, now, delivered)
 	}

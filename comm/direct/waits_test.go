@@ -20,7 +20,8 @@ func drained(delivered func(after time.Duration) int64) *waitMeter {
 			return backlog{}
 		}
 		done := min(delivered(time.Since(began)), n)
-		return backlog{n - done, done}
+		inFlight := min(64<<10, n-done)
+		return backlog{n - done - inFlight, inFlight, done}
 	}}
 	m.wrote(n, began)
 	time.Sleep(time.Minute)
@@ -48,6 +49,25 @@ func TestOnlyASlowLinkIsTheLimit(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A worker refills its socket when a chunk is acknowledged, so that little is unsent, and the network's queue has the rest.
+func TestBytesInTheNetworksQueueWaitToo(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const segment, lasts = 16 << 10, time.Second
+		began := time.Now()
+		m := &waitMeter{budget: new(coding.Budget), look: func() (b backlog) {
+			if since := time.Since(began); since < lasts {
+				b = backlog{unsent: segment / 2, inFlight: 8 * segment, delivered: int64(since/(8*time.Millisecond)) * segment}
+			}
+			return b
+		}}
+		m.wrote(segment, began)
+		time.Sleep(lasts + rarestLook)
+		if m.spend(lasts / 3); !m.isLimit() {
+			t.Error("a full link has not earned a third of its time")
+		}
+	})
 }
 
 func TestCodingEndsWithoutWaits(t *testing.T) {
