@@ -8,6 +8,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/trace"
 	"tributary/comm/wire"
+	"tributary/internal/core/replica"
 	"tributary/shard"
 )
 
@@ -54,6 +55,9 @@ func (p paced) Handle(m *wire.Message, now time.Duration) []shard.Out {
 	}
 	span := p.job.node.opts.Trace.Begin(&m.Header, len(m.Tail))
 	defer span.End(trace.Handled)
+	if m.Kind == wire.Input && p.rep.Role() == replica.Backup {
+		return p.slowly(func() []shard.Out { return p.stream.receive(p.rep, m, p.urgent, now) })
+	}
 	return p.slowly(func() []shard.Out { return p.rep.Handle(m, now) })
 }
 

@@ -27,6 +27,19 @@ const streamInbox = 1024
 type stream struct {
 	direct  atomic.Pointer[comm.Conn] // the backup's connection to its primary; nil while it uses the broker
 	refused atomic.Uint64             // stream messages that did not reach the replica because of their subject
+	answer  []shard.Out               // the result of receive
+}
+
+// receive passes m and the frames that already wait behind it to a backup. It returns only the last answer, which covers
+// the earlier ones.
+func (s *stream) receive(backup machine[shard.Out], m *wire.Message, waiting <-chan *wire.Message, now time.Duration) []shard.Out {
+	s.answer = append(s.answer[:0], backup.Handle(m, now)...)
+	for range len(waiting) {
+		if outs := backup.Handle(<-waiting, now); len(outs) > 0 {
+			s.answer = append(s.answer[:0], outs...)
+		}
+	}
+	return s.answer
 }
 
 // joinStream subscribes to the messages of the other replica, and waits in the background for the decision that ends
