@@ -13,17 +13,21 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"tributary/internal/base/vec"
 )
 
 // These constants are a part of the format.
 const (
 	blockValues = 32 << 10
 	blockHeader = 8 // the length of the rest of the block, and the checksum of its values
+	orderBytes  = 3 // the limit of [vec.PartitionHalves], and the number of groups in the first part
 	group       = 8 // Values are transformed in groups. The bytes after the last group are stored as they are.
 )
 
-// blockSlack bounds by how much a block is longer than its values: its header, and a form and a length for each plane.
-const blockSlack = blockHeader + 4*4
+// blockSlack bounds by how much a block is longer than its values: its header, the order of its words, and a form and a
+// length for each plane.
+const blockSlack = blockHeader + orderBytes + 4*4
 
 // ErrDamaged means that a code is malformed, or does not give the values that were coded.
 var ErrDamaged = errors.New("a coded tensor is damaged")
@@ -113,13 +117,29 @@ func (c *coder) appendBlock(dst, x, base []byte, w Width) []byte {
 	dst = le.AppendUint32(le.AppendUint32(dst, 0), crc32.Checksum(own, castagnoli))
 	words := own[:n*int(w)]
 	if base == nil {
-		rotate(words, w)
+		vec.RotateWords(words, words, int(w), 1) // The highest byte becomes the exponent.
 	} else {
-		subtract(words, base, w)
+		vec.DifferWords(words, words, base, int(w))
 	}
-	c.split(words, w)
+	sorted, cut := words, 0
+	if base != nil && w == Half && n > 0 {
+		limit := smallBelow(base)
+		sorted = c.halves[0][:len(words)]
+		cut = vec.PartitionHalves(sorted, words, base, limit) / group * group
+		dst = le.AppendUint16(append(dst, limit), uint16(cut/group))
+	}
+	c.split(sorted, w)
 	for p := range w {
-		dst = c.appendPlane(dst, c.planes[p][:n], base != nil || p == w-1)
+		kind := noise
+		if base != nil {
+			kind = differences
+		} else if p == w-1 {
+			kind = exponents
+		}
+		if cut > 0 {
+			dst = c.appendPlane(dst, c.planes[p][:cut], kind)
+		}
+		dst = c.appendPlane(dst, c.planes[p][cut:n], kind)
 	}
 	dst = append(dst, own[len(words):]...)
 	le.PutUint32(dst[start:], uint32(len(dst)-start-blockHeader))
@@ -129,8 +149,20 @@ func (c *coder) appendBlock(dst, x, base []byte, w Width) []byte {
 // readBlock fills x from one block, and reports whether that was sound.
 func (c *coder) readBlock(x, base, block []byte, w Width) (ok bool) {
 	code, n := block[blockHeader:], len(x)/int(w)/group*group
+	isSorted, limit, cut := base != nil && w == Half && n > 0, byte(0), 0
+	if isSorted {
+		if len(code) < orderBytes || int(le.Uint16(code[1:])) > n/group {
+			return false
+		}
+		limit, cut, code = code[0], int(le.Uint16(code[1:]))*group, code[orderBytes:]
+	}
 	for p := range w {
-		if code, ok = c.readPlane(c.planes[p][:n], code); !ok {
+		if cut > 0 {
+			if code, ok = c.readPlane(c.planes[p][:cut], code); !ok {
+				return false
+			}
+		}
+		if code, ok = c.readPlane(c.planes[p][cut:n], code); !ok {
 			return false
 		}
 	}
@@ -138,11 +170,16 @@ func (c *coder) readBlock(x, base, block []byte, w Width) (ok bool) {
 	if len(code) != len(x)-len(words) {
 		return false
 	}
-	c.join(words, w)
-	if base == nil {
-		unrotate(x, words, w)
+	if isSorted {
+		c.join(c.halves[0][:len(words)], w)
+		vec.UnpartitionHalves(words, c.halves[0][:len(words)], base, limit)
 	} else {
-		add(x, words, base, w)
+		c.join(words, w)
+	}
+	if base == nil {
+		vec.RotateWords(x, words, int(w), 8*int(w)-1)
+	} else {
+		vec.UndifferWords(x, words, base, int(w))
 	}
 	copy(x[len(words):], code)
 	return crc32.Checksum(x, castagnoli) == le.Uint32(block[4:])

@@ -59,7 +59,7 @@ func TestMisleadingSampleStaysWithinMaxLen(t *testing.T) {
 	for i := 0; i < len(plane); i += 61 {
 		plane[i] = 0
 	}
-	if n := len(c.appendPlane(nil, plane, true)); n > len(plane)+4 {
+	if n := len(c.appendPlane(nil, plane, exponents)); n > len(plane)+4 {
 		t.Errorf("a plane of %d bytes takes %d", len(plane), n)
 	}
 }
@@ -70,7 +70,7 @@ func TestSavings(t *testing.T) {
 		w         Width
 		step      float64
 		alone, on float64 // bits of a value
-	}{{Half, 1e-4, 10.7, 3.9}, {Half, 1e-6, 10.7, 0.5}, {Single, 1e-4, 26.7, 19.9}} {
+	}{{Half, 1e-4, 10.7, 3.45}, {Half, 1e-6, 10.7, 0.4}, {Single, 1e-4, 26.7, 19.9}} {
 		before, after := weights(n, c.step, c.w)
 		alone, _ := Append(nil, after, nil, c.w)
 		on, _ := Append(nil, after, before, c.w)
@@ -79,6 +79,29 @@ func TestSavings(t *testing.T) {
 		}
 		if _, other := weights(n, 1, c.w); Resembles(other, before, c.w) {
 			t.Errorf("%+v: unrelated values resemble the base", c)
+		}
+	}
+}
+
+// rows returns normal values in rows of 256 whose scales differ, with a row of zeros among them.
+func rows(n int, w Width) []byte {
+	r, x, scale := rand.New(rand.NewPCG(5, 6)), make([]float32, n), 0.0
+	for i := range x {
+		if i%256 == 0 {
+			scale = math.Ldexp(float64(min(i/256%100, 1)), -r.IntN(12))
+		}
+		x[i] = float32(scale * r.NormFloat64())
+	}
+	return tensor(x, w)
+}
+
+func TestScalesOfRowsCostLittle(t *testing.T) {
+	for _, w := range []Width{Half, Single} {
+		const n = 1<<18 + 100
+		x, got := rows(n, w), make([]byte, n*int(w))
+		code, _ := Append(nil, x, nil, w)
+		if saved := 8 * float64(len(x)-len(code)) / n; Decode(got, nil, code, w) != nil || !bytes.Equal(got, x) || saved < 5.1 {
+			t.Errorf("width %d: %.2f bits of a value are saved, and they return unchanged: %v", w, saved, bytes.Equal(got, x))
 		}
 	}
 }
@@ -93,8 +116,11 @@ func TestFormat(t *testing.T) {
 	for _, w := range []Width{Half, Single} {
 		all, _ = Append(all, x, nil, w)
 		all, _ = Append(all, x, base, w)
+		all, _ = Append(all, rows(2000, w)[256*w:], nil, w)
+		before, after := weights(2000, 1e-4, w)
+		all, _ = Append(all, after, before, w)
 	}
-	if got := fmt.Sprintf("%.8x", sha256.Sum256(all)); got != "f006f40a3de012af" {
+	if got := fmt.Sprintf("%.8x", sha256.Sum256(all)); got != "0af73c2f0c0a2140" {
 		t.Errorf("the codes have the digest %s", got)
 	}
 }
@@ -134,6 +160,8 @@ func FuzzDecode(f *testing.F) {
 			code, _ := Append(nil, after, base, w)
 			f.Add(code, uint32(len(after)), w == Half, base != nil)
 		}
+		code, _ := Append(nil, rows(1500, w)[256*w:], nil, w)
+		f.Add(code, uint32((1500-256)*w), w == Half, false)
 	}
 	f.Fuzz(func(t *testing.T, code []byte, n uint32, half, onBase bool) {
 		w, guarded := Single, make([]byte, n%(1<<18)+8)

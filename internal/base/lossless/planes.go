@@ -6,49 +6,61 @@ import (
 	"math/bits"
 
 	"github.com/klauspost/compress/huff0"
+
+	"tributary/internal/base/vec"
 )
 
 // These are the forms of a plane. The numbers are a part of the format.
 const (
-	dense  = iota // a stream of all bytes
-	sparse        // a stream with a bit for each byte, and a stream of the bytes that are not zero
+	dense    = iota // a stream of all bytes
+	sparse          // a stream with a bit for each byte, and a stream of the bytes that are not zero
+	levelled        // a stream with a level for each run, and a stream of the bytes without their levels
+)
+
+// planeKind is what the bytes of a plane mean.
+type planeKind int
+
+const (
+	noise planeKind = iota
+	differences
+	exponents
 )
 
 // planeCoder stores each plane in the form that suits it.
 type planeCoder struct {
-	bitmap  [blockValues / 8]byte
-	nonzero [blockValues]byte
-	huffman huff0.Scratch
+	bitmap   [blockValues / 8]byte
+	nonzero  [blockValues]byte
+	levels   [blockValues / run]byte
+	levelled []byte // a plane in that form
+	huffman  huff0.Scratch
 }
 
-// appendPlane appends the form of a plane and its streams, which are at most four bytes longer than the plane. Unless
-// the plane may be skewed, it tries Huffman's code only if a sample has many zeros.
-func (c *planeCoder) appendPlane(dst, plane []byte, mayBeSkewed bool) []byte {
+// appendPlane appends the form of a plane and its streams, which are at most four bytes longer than the plane. For
+// noise, it tries Huffman's code only if a sample has many zeros.
+func (c *planeCoder) appendPlane(dst, plane []byte, kind planeKind) []byte {
 	zeros, sampled := 0, 0
 	for i := 0; i < len(plane); i += 61 {
 		zeros, sampled = zeros+int((uint(plane[i])-1)>>(bits.UintSize-1)), sampled+1
 	}
 	// Huffman's code takes at least one bit for each byte, which matters only above this share of zeros.
 	if 3*zeros >= 2*sampled {
-		if bitmap, n := c.mark(plane); len(bitmap)+n+2 <= len(plane) { // The sample can be wrong.
+		bitmap := c.bitmap[:len(plane)/8]
+		if n := vec.MarkNonzero(bitmap, plane); len(bitmap)+n+2 <= len(plane) { // The sample can be wrong.
 			n = 0
 			eachBit(bitmap, func(i int) { c.nonzero[n], n = plane[i], n+1 })
 			return c.appendStream(c.appendStream(append(dst, sparse), bitmap, true), c.nonzero[:n], true)
 		}
 	}
-	return c.appendStream(append(dst, dense), plane, 32*zeros > sampled || mayBeSkewed && len(plane) > 0 && isSkewed(plane))
-}
-
-// mark returns a bitmap of the plane's bytes that are not zero, and their number.
-func (c *planeCoder) mark(plane []byte) (bitmap []byte, n int) {
-	const low = 0x7f7f7f7f7f7f7f7f
-	bitmap = c.bitmap[:len(plane)/8]
-	for i := range bitmap {
-		v := le.Uint64(plane[8*i:])
-		bitmap[i] = byte(((v&low + low) | v) &^ low * 0x0002040810204081 >> 56)
-		n += bits.OnesCount8(bitmap[i])
+	hasZeros, skewed := 32*zeros > sampled, kind != noise && len(plane) > 0 && isSkewed(plane)
+	if levels := c.levels[:len(plane)/run]; kind == exponents && skewed && !hasZeros && findLevels(levels, plane) {
+		rest := c.nonzero[:copy(c.nonzero[:], plane)]
+		addLevels(rest, levels, 255)
+		c.levelled = c.appendStream(c.appendStream(append(c.levelled[:0], levelled), levels, true), rest, true)
+		if len(c.levelled) <= len(plane) {
+			return append(dst, c.levelled...)
+		}
 	}
-	return bitmap, n
+	return c.appendStream(append(dst, dense), plane, hasZeros || skewed)
 }
 
 // isSkewed reports whether a sample of the plane has clearly fewer distinct bytes than random ones have, which is 162.
@@ -61,12 +73,15 @@ func isSkewed(plane []byte) bool {
 	return bits.OnesCount64(seen[0])+bits.OnesCount64(seen[1])+bits.OnesCount64(seen[2])+bits.OnesCount64(seen[3]) < 140
 }
 
+// wordAt returns 64 bits of a bitmap, with zeros after its end. Its capacity is a multiple of 8.
+func wordAt(bitmap []byte, at int) uint64 {
+	return le.Uint64(bitmap[at:at+8]) & (1<<(8*(len(bitmap)-at)) - 1)
+}
+
 // eachBit calls f with the index of each set bit.
 func eachBit(bitmap []byte, f func(int)) {
 	for at := 0; at < len(bitmap); at += 8 {
-		var word [8]byte
-		copy(word[:], bitmap[at:])
-		for m := le.Uint64(word[:]); m != 0; m &= m - 1 {
+		for m := wordAt(bitmap, at); m != 0; m &= m - 1 {
 			f(8*at + bits.TrailingZeros64(m))
 		}
 	}
@@ -74,18 +89,25 @@ func eachBit(bitmap []byte, f func(int)) {
 
 // readPlane fills plane from the start of code, and returns the rest.
 func (c *planeCoder) readPlane(plane, code []byte) (rest []byte, ok bool) {
-	if len(code) == 0 || code[0] > sparse {
+	if len(code) == 0 || code[0] > levelled {
 		return nil, false
 	}
 	if code[0] == dense {
 		return c.readStream(plane, code[1:])
 	}
+	if levels := c.levels[:len(plane)/run]; code[0] == levelled {
+		if code, ok = c.readStream(levels, code[1:]); ok {
+			code, ok = c.readStream(plane, code)
+			addLevels(plane, levels, 1)
+		}
+		return code, ok
+	}
 	bitmap, n := c.bitmap[:len(plane)/8], 0
 	if code, ok = c.readStream(bitmap, code[1:]); !ok {
 		return nil, false
 	}
-	for _, b := range bitmap {
-		n += bits.OnesCount8(b)
+	for at := 0; at < len(bitmap); at += 8 {
+		n += bits.OnesCount64(wordAt(bitmap, at))
 	}
 	if code, ok = c.readStream(c.nonzero[:n], code); !ok {
 		return nil, false

@@ -351,6 +351,36 @@ func screen4Wide(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uin
 func screen4HalfWide(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uint32
 
 //go:noescape
+func rotateAsm(dst *byte, x *byte, n int, left uint64, right uint64, low uint64)
+
+//go:noescape
+func differHalf(dst *byte, x *byte, base *byte, n int)
+
+//go:noescape
+func undifferHalf(dst *byte, x *byte, base *byte, n int)
+
+//go:noescape
+func differSingle(dst *byte, x *byte, base *byte, n int)
+
+//go:noescape
+func undifferSingle(dst *byte, x *byte, base *byte, n int)
+
+//go:noescape
+func unzipAsm(x *byte, even *byte, odd *byte, n int, mask uint64, shift uint64)
+
+//go:noescape
+func zipAsm(x *byte, even *byte, odd *byte, n int, mask uint64, shift uint64)
+
+//go:noescape
+func markAsm(bitmap *byte, x *byte, n int) int
+
+//go:noescape
+func partitionAsm(sorted *byte, x *byte, base *byte, n int, size int, limit uint64, shuffles *[256][3][16]byte) int
+
+//go:noescape
+func unpartitionAsm(sorted *byte, x *byte, base *byte, n int, size int, limit uint64, shuffles *[256][3][16]byte) int
+
+//go:noescape
 func extendedFeatures() uint32
 
 //go:noescape

@@ -10255,6 +10255,314 @@ screen4HalfWide_next:
 	MOVL         AX, ret+40(FP)
 	RET
 
+// func rotateAsm(dst *byte, x *byte, n int, left uint64, right uint64, low uint64)
+// Requires: AVX, AVX2
+TEXT ·rotateAsm(SB), NOSPLIT, $0-48
+	MOVQ         dst+0(FP), AX
+	MOVQ         x+8(FP), CX
+	MOVQ         left+24(FP), DX
+	VMOVQ        DX, X0
+	VPBROADCASTQ X0, Y0
+	MOVQ         right+32(FP), DX
+	VMOVQ        DX, X1
+	VPBROADCASTQ X1, Y1
+	MOVQ         low+40(FP), DX
+	VMOVQ        DX, X2
+	VPBROADCASTQ X2, Y2
+	MOVQ         n+16(FP), BX
+	SHRQ         $0x00, BX
+	XORQ         DX, DX
+
+loop:
+	VMOVDQU (CX)(DX*1), Y3
+	VPSRLVQ Y1, Y3, Y4
+	VPSLLVQ Y0, Y3, Y3
+	VPAND   Y4, Y2, Y4
+	VPANDN  Y3, Y2, Y3
+	VPOR    Y4, Y3, Y3
+	VMOVDQU Y3, (AX)(DX*1)
+	ADDQ    $0x00000020, DX
+	CMPQ    DX, BX
+	JB      loop
+	VZEROUPPER
+	RET
+
+// func differHalf(dst *byte, x *byte, base *byte, n int)
+// Requires: AVX, AVX2
+TEXT ·differHalf(SB), NOSPLIT, $0-32
+	MOVQ dst+0(FP), AX
+	MOVQ x+8(FP), CX
+	MOVQ base+16(FP), DX
+	MOVQ n+24(FP), SI
+	SHRQ $0x00, SI
+	XORQ BX, BX
+
+loop:
+	VMOVDQU (CX)(BX*1), Y0
+	VPSUBW  (DX)(BX*1), Y0, Y0
+	VPSLLW  $0x01, Y0, Y1
+	VPSRAW  $0x0f, Y0, Y0
+	VPXOR   Y1, Y0, Y0
+	VMOVDQU Y0, (AX)(BX*1)
+	ADDQ    $0x00000020, BX
+	CMPQ    BX, SI
+	JB      loop
+	VZEROUPPER
+	RET
+
+// func undifferHalf(dst *byte, x *byte, base *byte, n int)
+// Requires: AVX, AVX2
+TEXT ·undifferHalf(SB), NOSPLIT, $0-32
+	MOVQ dst+0(FP), AX
+	MOVQ x+8(FP), CX
+	MOVQ base+16(FP), DX
+	MOVQ n+24(FP), SI
+	SHRQ $0x00, SI
+	XORQ BX, BX
+
+loop:
+	VMOVDQU (CX)(BX*1), Y0
+	VPSRLW  $0x01, Y0, Y1
+	VPSLLW  $0x0f, Y0, Y0
+	VPSRAW  $0x0f, Y0, Y0
+	VPXOR   Y1, Y0, Y0
+	VPADDW  (DX)(BX*1), Y0, Y0
+	VMOVDQU Y0, (AX)(BX*1)
+	ADDQ    $0x00000020, BX
+	CMPQ    BX, SI
+	JB      loop
+	VZEROUPPER
+	RET
+
+// func differSingle(dst *byte, x *byte, base *byte, n int)
+// Requires: AVX, AVX2
+TEXT ·differSingle(SB), NOSPLIT, $0-32
+	MOVQ dst+0(FP), AX
+	MOVQ x+8(FP), CX
+	MOVQ base+16(FP), DX
+	MOVQ n+24(FP), SI
+	SHRQ $0x00, SI
+	XORQ BX, BX
+
+loop:
+	VMOVDQU (CX)(BX*1), Y0
+	VPSUBD  (DX)(BX*1), Y0, Y0
+	VPSLLD  $0x01, Y0, Y1
+	VPSRAD  $0x1f, Y0, Y0
+	VPXOR   Y1, Y0, Y0
+	VMOVDQU Y0, (AX)(BX*1)
+	ADDQ    $0x00000020, BX
+	CMPQ    BX, SI
+	JB      loop
+	VZEROUPPER
+	RET
+
+// func undifferSingle(dst *byte, x *byte, base *byte, n int)
+// Requires: AVX, AVX2
+TEXT ·undifferSingle(SB), NOSPLIT, $0-32
+	MOVQ dst+0(FP), AX
+	MOVQ x+8(FP), CX
+	MOVQ base+16(FP), DX
+	MOVQ n+24(FP), SI
+	SHRQ $0x00, SI
+	XORQ BX, BX
+
+loop:
+	VMOVDQU (CX)(BX*1), Y0
+	VPSRLD  $0x01, Y0, Y1
+	VPSLLD  $0x1f, Y0, Y0
+	VPSRAD  $0x1f, Y0, Y0
+	VPXOR   Y1, Y0, Y0
+	VPADDD  (DX)(BX*1), Y0, Y0
+	VMOVDQU Y0, (AX)(BX*1)
+	ADDQ    $0x00000020, BX
+	CMPQ    BX, SI
+	JB      loop
+	VZEROUPPER
+	RET
+
+// func unzipAsm(x *byte, even *byte, odd *byte, n int, mask uint64, shift uint64)
+// Requires: AVX, AVX2
+TEXT ·unzipAsm(SB), NOSPLIT, $0-48
+	MOVQ         x+0(FP), AX
+	MOVQ         even+8(FP), CX
+	MOVQ         odd+16(FP), DX
+	MOVQ         mask+32(FP), BX
+	VMOVQ        BX, X0
+	VPBROADCASTQ X0, Y0
+	MOVQ         shift+40(FP), BX
+	VMOVQ        BX, X1
+	VPBROADCASTQ X1, Y1
+	MOVQ         n+24(FP), SI
+	SHRQ         $0x01, SI
+	XORQ         BX, BX
+
+loop:
+	VMOVDQU     (AX)(BX*2), Y2
+	VMOVDQU     32(AX)(BX*2), Y3
+	VPUNPCKLQDQ Y3, Y2, Y4
+	VPUNPCKHQDQ Y3, Y2, Y2
+	VPSLLVQ     Y1, Y2, Y3
+	VPAND       Y4, Y0, Y5
+	VPANDN      Y3, Y0, Y3
+	VPOR        Y5, Y3, Y3
+	VPSRLVQ     Y1, Y4, Y4
+	VPAND       Y4, Y0, Y4
+	VPANDN      Y2, Y0, Y2
+	VPOR        Y4, Y2, Y2
+	VPERMQ      $0xd8, Y3, Y3
+	VMOVDQU     Y3, (CX)(BX*1)
+	VPERMQ      $0xd8, Y2, Y2
+	VMOVDQU     Y2, (DX)(BX*1)
+	ADDQ        $0x00000020, BX
+	CMPQ        BX, SI
+	JB          loop
+	VZEROUPPER
+	RET
+
+// func zipAsm(x *byte, even *byte, odd *byte, n int, mask uint64, shift uint64)
+// Requires: AVX, AVX2
+TEXT ·zipAsm(SB), NOSPLIT, $0-48
+	MOVQ         x+0(FP), AX
+	MOVQ         even+8(FP), CX
+	MOVQ         odd+16(FP), DX
+	MOVQ         mask+32(FP), BX
+	VMOVQ        BX, X0
+	VPBROADCASTQ X0, Y0
+	MOVQ         shift+40(FP), BX
+	VMOVQ        BX, X1
+	VPBROADCASTQ X1, Y1
+	MOVQ         n+24(FP), SI
+	SHRQ         $0x01, SI
+	XORQ         BX, BX
+
+loop:
+	VPERMQ      $0xd8, (CX)(BX*1), Y2
+	VPERMQ      $0xd8, (DX)(BX*1), Y3
+	VPSLLVQ     Y1, Y3, Y4
+	VPAND       Y2, Y0, Y5
+	VPANDN      Y4, Y0, Y4
+	VPOR        Y5, Y4, Y4
+	VPSRLVQ     Y1, Y2, Y2
+	VPAND       Y2, Y0, Y2
+	VPANDN      Y3, Y0, Y3
+	VPOR        Y2, Y3, Y2
+	VPUNPCKLQDQ Y2, Y4, Y3
+	VMOVDQU     Y3, (AX)(BX*2)
+	VPUNPCKHQDQ Y2, Y4, Y2
+	VMOVDQU     Y2, 32(AX)(BX*2)
+	ADDQ        $0x00000020, BX
+	CMPQ        BX, SI
+	JB          loop
+	VZEROUPPER
+	RET
+
+// func markAsm(bitmap *byte, x *byte, n int) int
+// Requires: AVX, AVX2, POPCNT
+TEXT ·markAsm(SB), NOSPLIT, $0-32
+	MOVQ  bitmap+0(FP), AX
+	MOVQ  x+8(FP), CX
+	VPXOR Y0, Y0, Y0
+	XORQ  DX, DX
+	MOVQ  n+16(FP), SI
+	SHRQ  $0x00, SI
+	XORQ  BX, BX
+
+loop:
+	VPCMPEQB  (CX)(BX*1), Y0, Y1
+	VPMOVMSKB Y1, DI
+	NOTL      DI
+	MOVL      DI, (AX)
+	ADDQ      $0x04, AX
+	POPCNTL   DI, DI
+	ADDQ      DI, DX
+	ADDQ      $0x00000020, BX
+	CMPQ      BX, SI
+	JB        loop
+	MOVQ      DX, ret+24(FP)
+	VZEROUPPER
+	RET
+
+// func partitionAsm(sorted *byte, x *byte, base *byte, n int, size int, limit uint64, shuffles *[256][3][16]byte) int
+// Requires: AVX, AVX2, POPCNT
+TEXT ·partitionAsm(SB), NOSPLIT, $0-64
+	MOVQ         sorted+0(FP), AX
+	MOVQ         x+8(FP), CX
+	MOVQ         base+16(FP), DX
+	MOVQ         shuffles+48(FP), BX
+	MOVQ         limit+40(FP), SI
+	VMOVQ        SI, X0
+	VPBROADCASTQ X0, Y0
+	MOVQ         size+32(FP), DI
+	XORQ         SI, SI
+	MOVQ         n+24(FP), R9
+	SHRQ         $0x00, R9
+	XORQ         R8, R8
+
+loop:
+	VMOVDQU   (DX)(R8*1), X1
+	VPADDW    X1, X1, X1
+	VPSRLW    $0x08, X1, X1
+	VPCMPGTW  X1, X0, X1
+	VPACKSSWB X1, X1, X1
+	VPMOVMSKB X1, R10
+	MOVBLZX   R10, R10
+	IMUL3Q    $0x30, R10, R11
+	VMOVDQU   (CX)(R8*1), X1
+	VPSHUFB   (BX)(R11*1), X1, X1
+	VMOVDQU   X1, (AX)(SI*1)
+	VMOVDQU   X1, -16(AX)(DI*1)
+	POPCNTQ   R10, R10
+	LEAQ      (SI)(R10*2), SI
+	LEAQ      -16(DI)(R10*2), DI
+	ADDQ      $0x00000010, R8
+	CMPQ      R8, R9
+	JB        loop
+	MOVQ      SI, ret+56(FP)
+	VZEROUPPER
+	RET
+
+// func unpartitionAsm(sorted *byte, x *byte, base *byte, n int, size int, limit uint64, shuffles *[256][3][16]byte) int
+// Requires: AVX, AVX2, POPCNT
+TEXT ·unpartitionAsm(SB), NOSPLIT, $0-64
+	MOVQ         sorted+0(FP), AX
+	MOVQ         x+8(FP), CX
+	MOVQ         base+16(FP), DX
+	MOVQ         shuffles+48(FP), BX
+	MOVQ         limit+40(FP), SI
+	VMOVQ        SI, X0
+	VPBROADCASTQ X0, Y0
+	MOVQ         size+32(FP), DI
+	XORQ         SI, SI
+	MOVQ         n+24(FP), R9
+	SHRQ         $0x00, R9
+	XORQ         R8, R8
+
+loop:
+	VMOVDQU   (DX)(R8*1), X1
+	VPADDW    X1, X1, X1
+	VPSRLW    $0x08, X1, X1
+	VPCMPGTW  X1, X0, X1
+	VPACKSSWB X1, X1, X1
+	VPMOVMSKB X1, R10
+	MOVBLZX   R10, R10
+	IMUL3Q    $0x30, R10, R11
+	VMOVDQU   (AX)(SI*1), X2
+	VMOVDQU   -16(AX)(DI*1), X1
+	VPSHUFB   16(BX)(R11*1), X2, X2
+	VPSHUFB   32(BX)(R11*1), X1, X1
+	VPOR      X2, X1, X1
+	VMOVDQU   X1, (CX)(R8*1)
+	POPCNTQ   R10, R10
+	LEAQ      (SI)(R10*2), SI
+	LEAQ      -16(DI)(R10*2), DI
+	ADDQ      $0x00000010, R8
+	CMPQ      R8, R9
+	JB        loop
+	MOVQ      SI, ret+56(FP)
+	VZEROUPPER
+	RET
+
 // func extendedFeatures() uint32
 // Requires: CPUID
 TEXT ·extendedFeatures(SB), NOSPLIT, $0-4

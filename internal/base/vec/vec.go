@@ -1,5 +1,5 @@
 // Package vec holds the inner loops of the update rules: arithmetic on slices
-// of float32 or float64, element by element.
+// of float32 or float64, element by element. It also has those of the encodings.
 //
 // Every product, quotient, sum and root is rounded to the precision of the
 // elements where it stands; nothing is fused and nothing is reordered, so that

@@ -58,6 +58,7 @@ func run(dir string, check bool) error {
 		writeScreen(false, wide)
 		writeScreen(true, wide)
 	}
+	writePlanes()
 	writeFeatures()
 	writeTurn()
 	file, err := asm.Result()
