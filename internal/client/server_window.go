@@ -9,6 +9,7 @@ import (
 // A shard returns a chunk's parameters when all workers have pushed that chunk. If a worker sent all that the shards'
 // windows allow, its connections would advance unevenly, most chunks would complete late, and the download would follow
 // the upload instead of running beside it. So the shards of a server in the local network also share one window.
+// Only Linux tells which servers those are. Only steps that commit chunk by chunk, or have previews, gain from it.
 const (
 	minServerWindow = 2 // One chunk travels up while another comes down.
 	// A server's chunks pass in at most mostWindows windows, and in at most one for each windowTime of a step. Round

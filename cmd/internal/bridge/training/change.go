@@ -127,7 +127,7 @@ func (s *submitter) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, 
 			if err := now.Spec.Validate(); err != nil {
 				return nil, err
 			}
-			now.BFloat16 = q.bfloat16In(rec)
+			now.BFloat16 = q.bfloat16In(rec.Tensors)
 			_, was, err := admin.AmendWith(ctx, auth, &now, admin.AmendOptions{Types: e.retypes})
 			if errors.Is(err, authority.ErrConflict) || err == nil && was == nil {
 				continue

@@ -36,7 +36,7 @@ func largeScript(t *testing.T, fields string) (*Description, *job.Spec) {
 func fitted(c candidates, m Machines, q *Description, spec *job.Spec) (rec *job.Record, warnings string) {
 	warn := func(text string) { warnings += text }
 	rec = m.newRecord(spec, q, warn)
-	rec.BFloat16 = q.bfloat16In(rec)
+	rec.BFloat16 = q.bfloat16In(rec.Tensors)
 	rec = c.fit(rec, m, q)
 	rec.Servers = len(c)
 	return rec, warnings

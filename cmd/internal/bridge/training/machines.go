@@ -125,7 +125,7 @@ func (m Machines) withDefaults(s job.Spec, q *Description, warn func(string)) *j
 		s.Workers = min(m.present(), s.Ranks/s.Bundle)
 	}
 	if !q.names("chunk") && !q.names("chunks") && !s.HasTables() && !s.HasFragments() && s.Estimator() == nil {
-		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors))
+		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors, q))
 	}
 	return &s
 }
@@ -170,11 +170,18 @@ func (m Machines) warnOfUntimedCheckpoints(s *job.Spec, q *Description, warn fun
 
 // chunks returns the number of chunks with which links are busy in both directions: a step's download lags behind its
 // upload by about one chunk of each server. Small models get fewer, because each message has a fixed cost.
-func (m Machines) chunks(tensors []layout.Tensor) int {
-	const perMachine, shortest = 64, 16 << 10
-	l, err := layout.New(tensors, shortest)
+func (m Machines) chunks(tensors []layout.Tensor, q *Description) int {
+	const perMachine, leastBytes = 64, 64 << 10
+	l, err := layout.New(tensors, 0)
 	if err != nil || m.Count == 1 {
 		return 0 // Compiling the job reports the error.
 	}
-	return min(perMachine*m.Count, l.Chunks(), ledger.MaxShards)
+	narrow, shortest := 0, leastBytes/4
+	for _, i := range q.bfloat16In(tensors) {
+		narrow += l.Tensors[i].Len
+	}
+	if 2*narrow > l.P {
+		shortest = leastBytes / 2
+	}
+	return min(perMachine*m.Count, (l.P+shortest-1)/shortest, ledger.MaxShards)
 }

@@ -6,6 +6,21 @@ import (
 	"time"
 )
 
+func TestChunksOfMachinesKeepTheirBytes(t *testing.T) {
+	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2000000]},{"name":"b","shape":[9]}]}}`
+	for narrow, want := range map[string]int{"w": 32 << 10, "b": 16 << 10} {
+		q := &Description{BFloat16: []string{narrow}}
+		q.Job = []byte(model)
+		spec, err := ParseJob(q.Job)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := (Machines{Count: 4, Processes: 1}).newRecord(spec, q, func(string) {}).Spec.Chunk; got != want {
+			t.Errorf("with %s in bfloat16, chunks have %d values, want %d", narrow, got, want)
+		}
+	}
+}
+
 func TestNewJobOfMachines(t *testing.T) {
 	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2000000]}]},"workers":2,`
 	for _, c := range []struct {

@@ -24,13 +24,13 @@ import (
 // with DiLoCo, rounds, tables or estimated gradients refuse native, and so do rules whose workers compute with the
 // parameters.
 
-// bfloat16In returns the indexes of the job's parameters that the script holds in bfloat16.
-func (q *Description) bfloat16In(rec *job.Record) (indexes []int) {
+// bfloat16In returns the indexes of the parameters that the script holds in bfloat16.
+func (q *Description) bfloat16In(tensors []layout.Tensor) (indexes []int) {
 	named := map[string]bool{}
 	for _, name := range q.BFloat16 {
 		named[strings.ReplaceAll(name, compiled, "")] = true
 	}
-	for i, t := range rec.Tensors {
+	for i, t := range tensors {
 		if !t.Buffer && named[strings.ReplaceAll(t.Name, compiled, "")] {
 			indexes = append(indexes, i)
 		}
@@ -40,13 +40,13 @@ func (q *Description) bfloat16In(rec *job.Record) (indexes []int) {
 
 // addTypes returns the edit of rec with the script's types, if the job uses them and has others.
 func (q *Description) addTypes(e edit, rec *job.Record) edit {
-	e.retypes = !slices.Equal(q.bfloat16In(rec), rec.BFloat16) && rec.Spec.With(e.changes).Encoding.IsNative()
+	e.retypes = !slices.Equal(q.bfloat16In(rec.Tensors), rec.BFloat16) && rec.Spec.With(e.changes).Encoding.IsNative()
 	return e
 }
 
 // followTypes makes the worker pull float32 if the job would round a parameter that is not bfloat16 in the script.
 func (l *loop) followTypes(ctx context.Context, q *Description) error {
-	p, own := l.worker.Plan(), q.bfloat16In(l.record)
+	p, own := l.worker.Plan(), q.bfloat16In(l.record.Tensors)
 	for i, t := range p.Layout.Tensors {
 		if _, found := slices.BinarySearch(own, i); !found && t.Len > 0 && p.Native.Covers(layout.Range{Lo: t.Offset, Hi: t.Offset + t.Len}) {
 			return l.pullFloat32(ctx, t.Name+" has another type in this process", "give all processes the same types")
