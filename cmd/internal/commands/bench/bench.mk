@@ -124,7 +124,7 @@ bench-run-server: build ## a round of run_server beside submit on a slow link, a
 FLOWER_ENV ?= $(dir $(CURRENT_ENV))python-flower
 bench-flower: build ## tributary flower simulate beside Flower's simulation on Ray; needs root and make python-current; ROWS="study nodes large"
 	[ -e "$(FLOWER_ENV)/bin/python" ] || $(CURRENT_PYTHON) -m venv "$(FLOWER_ENV)"
-	"$(FLOWER_ENV)/bin/python" -m pip install -q "$(subst flwr,flwr[simulation],$(filter flwr==%,$(CURRENT_PYPI)))"
+	"$(FLOWER_ENV)/bin/python" -m pip install -q "$(subst flwr,flwr[simulation],$(filter flwr==%,$(CURRENT_PACKAGES)))"
 	TRIBUTARY_PS=bin/ps PYTHONPATH=$(CURDIR)/python "$(FLOWER_ENV)/bin/python" python/benchmarks/bench_flower.py $(ROWS)
 
 bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
