@@ -188,6 +188,7 @@ class Run(Launch):
         """, start="")
         killed = self.run_to_end("fit.py", "kill")  # with one process, only its restart can finish the job
         self.assertIn("process 0 failed, restart 1 of 3: signal: killed", killed)
+        self.assertRegex(killed, r"resuming at step 12 of 30 with its parameters\n")  # with no advice to start over
         self.assertEqual(self.result(killed), self.result(self.run_to_end("-n", "2", "--fresh", "fit.py")))
 
     def test_fails_if_all_processes_fail(self):

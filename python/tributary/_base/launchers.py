@@ -69,6 +69,11 @@ def is_first() -> bool:
     return next(filter(None, indexes), "0") == "0"
 
 
+def is_restarted() -> bool:
+    """Reports whether `tributary run` or torchrun has started this process in place of one that failed."""
+    return "TRIBUTARY_RUN_RESTARTED" in os.environ or os.environ.get("TORCHELASTIC_RESTART_COUNT", "0") != "0"
+
+
 def local_index() -> int | None:
     """Returns this process's index on its machine, by which it chooses a GPU, or None if no launcher gives one."""
     for launcher in active():

@@ -6,7 +6,7 @@ import threading
 import weakref
 from typing import Any
 
-from .._base import run_folder
+from .._base import launchers, run_folder
 from .._base.arguments import job_name
 from .._base.threads import listed
 from .._worker import Worker, flags
@@ -34,14 +34,13 @@ def say_resumed(job: str, step: int, steps: int) -> None:
     """
     if not run_folder.is_first_time("resumed", job, step):
         return
-    advice = (
-        "use tributary run --fresh"
-        if os.environ.get("TRIBUTARY_RUN") == "own"
-        else f"call tributary.delete({job!r}) first"
-    )
-    log.warning(
-        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s", job, step, steps, advice
-    )
+    if launchers.is_restarted():  # Nobody has asked for a new start, and following the advice would delete the job.
+        advice = ""
+    elif os.environ.get("TRIBUTARY_RUN") == "own":
+        advice = "; to start over, use tributary run --fresh"
+    else:
+        advice = f"; to start over, call tributary.delete({job!r}) first"
+    log.warning("job %r exists: resuming at step %d of %d with its parameters%s", job, step, steps, advice)
 
 
 def delete(
