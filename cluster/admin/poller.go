@@ -62,9 +62,9 @@ func (l *StatusPoller) Status(ctx context.Context) watch.Status {
 	s.Age = time.Since(l.heard).Seconds()
 	if !s.Ended() {
 		s.WaitingFor = l.diagnose(ctx, &s, err, first)
-	} else if err != nil { // A new poller would name the silent process, too. No job that has ended continues by itself.
+	} else if err != nil { // A new poller would name the silent process, too.
 		if s.WaitingFor = l.diagnose(ctx, &s, err, first); s.WaitingFor != nil {
-			s.WaitingFor.Seconds, s.WaitingFor.Hint = time.Since(l.answered).Seconds(), "It does not answer. The job had "+s.State+" before."
+			s.WaitingFor.Seconds, s.WaitingFor.Hint = time.Since(l.answered).Seconds(), watch.EndedHint(s.State)
 		}
 	}
 	if !s.Ended() && err == nil {

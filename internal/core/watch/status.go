@@ -188,6 +188,9 @@ func ReplaceHint(job string, after time.Duration) string {
 	return fmt.Sprintf("%s After %s other servers take its shards, if there are any.", ServerHint, Span(after.Seconds()))
 }
 
+// EndedHint is shown when a server of a job that has ended does not respond. No such job continues by itself.
+func EndedHint(state State) string { return "It does not answer. The job had " + state + " before." }
+
 // BrokerHint is the advice shown when the broker is unreachable.
 const BrokerHint = "It does not answer. The job continues by itself when it is back."
 

@@ -146,7 +146,9 @@ func (rp *reporter) forServers(shards []int, now time.Duration) *watch.Wait {
 		w.Hint = "It does not answer. " + watch.ServerHint
 	}
 	w.Hint = cmp.Or(rp.failoverHint(shards, now), w.Hint)
-	if rp.led.Timeline == 0 && now-rp.started < quietAfter {
+	if rp.stop.jobState() == watch.Stopped {
+		w.Hint = watch.EndedHint(watch.Stopped)
+	} else if rp.led.Timeline == 0 && now-rp.started < quietAfter {
 		w.Hint = "The job was submitted just now."
 	}
 	for _, i := range shards {
@@ -208,6 +210,9 @@ func (rp *reporter) forRoom(now time.Duration) *watch.Wait {
 		return nil
 	}
 	w := &watch.Wait{Kind: watch.ForServer, Names: gone, Text: "another server: " + err.Error(), Hint: "The job continues by itself when there is one:", Command: "tributary serve"}
+	if rp.stop.jobState() == watch.Stopped {
+		w.Hint = "The job has stopped, and needs one before it can resume:"
+	}
 	for _, node := range gone {
 		w.Seconds = max(w.Seconds, rp.placement.servers.Silence(node, now).Seconds())
 	}

@@ -63,6 +63,23 @@ func TestNoRoom(t *testing.T) {
 	}
 }
 
+// A stopped job does not continue when it has enough servers again, so its status must not promise that.
+func TestStoppedJobLacksAServer(t *testing.T) {
+	for replace, want := range map[time.Duration]string{0: "The job had stopped before", 3 * time.Second: "needs one before it can resume"} {
+		o := replicated(t, nil)
+		outs, _ := o.c.RequestStop("asked to", o.now)
+		o.do(outs)
+		o.reachStop(beat1, beat2)
+		o.c.cfg.Replace, o.c.cfg.Failover, o.c.cfg.Takes = replace, time.Minute, func(held, _ int) int64 { return int64(held) * 2e9 }
+		small := beat1
+		small.Memory = 3e9
+		o.serve(20*time.Second, small)
+		if w := o.c.Status(o.now).WaitingFor; w == nil || !strings.Contains(w.Hint, want) {
+			t.Errorf("timeouts.replace %v: %#v", replace, w)
+		}
+	}
+}
+
 // A checkpoint waits for its copies as long as they are being made, and ten seconds more.
 func TestSecondCopy(t *testing.T) {
 	o := running(t, func(c *Config) { c.Copies = true })
