@@ -1,6 +1,7 @@
 """Without `tributary run`, a new launch does not take the result of a completed one, and a late process does."""
 
 import os
+import pathlib
 import subprocess
 import sys
 import time
@@ -17,6 +18,27 @@ from tributary._launch import completions
 REFUSAL = "has finished in an earlier launch, so nothing would be trained"
 SRUN = {"SLURM_JOB_ID": "7", "SLURM_STEP_ID": "0"}
 TORCHRUN = {"TORCHELASTIC_RUN_ID": "none", "MASTER_PORT": "29500", "GROUP_RANK": "1"}
+
+CHILDREN = """
+import multiprocessing, sys
+import numpy as np
+
+def child(steps):
+    import tributary
+    session = tributary.join(f"child-{steps}", {"w": np.ones(2)}, rule="sgd", lr=0.1, steps=steps, ranks=1)
+    from tributary._launch import completions
+    completions.note_leader(sys.argv[0], steps, 1)
+    if steps == 1:
+        raise OSError("the model is not saved")
+    sys.exit(steps == 2)  # torch.multiprocessing.spawn turns an exception into that.
+
+if __name__ == "__main__":
+    for steps, method in enumerate(["fork", "spawn", "forkserver"], 1):
+        process = multiprocessing.get_context(method).Process(target=child, args=[steps])
+        process.start()
+        process.join()
+        print(int(process.exitcode), flush=True)
+"""
 
 
 class Completions(Jobs):
@@ -69,6 +91,14 @@ class Completions(Jobs):
             opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), "alone", steps=1, nats=self.cluster.nats)
             with mock.patch.object(completions, "_began", time.time):
                 self.assertRaisesRegex(tributary.Invalid, REFUSAL, lambda: opt.ended)
+
+    def test_a_child_of_multiprocessing_that_fails_has_not_completed(self):
+        script = self.cluster.path("children.py")
+        pathlib.Path(script).write_text(CHILDREN)
+        env = {**os.environ, "PYTHONPATH": PYTHONPATH, "TRIBUTARY_NATS": self.cluster.nats}
+        done = subprocess.run([sys.executable, script], capture_output=True, text=True, env=env)
+        self.assertEqual(done.stdout.split(), ["1", "1", "0"], done.stderr)
+        self.assertEqual([steps for steps in (1, 2, 3) if completions.completion_of(script, steps)], [3])
 
     def test_blocks_of_local(self):
         def block():

@@ -60,7 +60,7 @@ class Recipe(Machines):
         for launcher in launchers:
             self.assertEqual(launcher.process.wait(PATIENCE), 0, launcher.output)
             self.assertNotRegex(launcher.output, "world.size")
-        return re.findall("result (.*)", "".join(launcher.output for launcher in launchers))
+        return re.findall(r"result (\d.*)", "".join(launcher.output for launcher in launchers))
 
     def test_two_machines_and_a_killed_launcher(self):
         self.new_hosts(2)

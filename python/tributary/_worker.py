@@ -23,7 +23,7 @@ import threading
 import time
 import weakref
 
-from ._base import watchdog
+from ._base import exits, watchdog
 from ._base.messages import in_python_terms
 from ._base.run_folder import tell_launcher
 from ._base.scratch import memory_file
@@ -132,6 +132,7 @@ class Worker:
 
     def __init__(self, args=(), environment=None):
         _release_held()
+        exits.watch()
         self._is_held = False
         path = program()
         ours, theirs = socket.socketpair()

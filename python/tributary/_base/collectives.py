@@ -12,6 +12,8 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+from .exits import has_failed
+
 if TYPE_CHECKING:
     import torch
 
@@ -40,7 +42,7 @@ def _forget_returned() -> None:
 
 @atexit.register
 def _await_returns() -> None:
-    if hasattr(sys, "last_type"):  # The script has failed, and its traceback may refer to an alias.
+    if has_failed():  # Its traceback may refer to an alias.
         return
     deadline = time.monotonic() + PATIENCE
     _forget_returned()

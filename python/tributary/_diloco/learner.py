@@ -21,6 +21,7 @@ import torch
 from . import saved
 from .._base import run_seed
 from .._base.arguments import job_name, launcher_ranks, plain
+from .._base.exits import has_failed
 from .._base.findings import Allow, Refusals
 from .._base.guard import guarded
 from .._base.peft_adapters import describe_adapter
@@ -257,7 +258,7 @@ class Learner:
             raise ValueError(self._discarded)
 
     def _at_exit(self) -> None:
-        self._leave(failed=hasattr(sys, "last_type"))
+        self._leave(failed=has_failed())
 
     def close(self) -> None:
         """Sends the outstanding fragments, saves, and leaves the job. Under fully_shard all processes of the group must call it, and

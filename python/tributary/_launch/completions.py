@@ -10,11 +10,11 @@ import functools
 import json
 import os
 import pathlib
-import sys
 import time
 from typing import Iterator, NamedTuple
 
 from .._base import launchers
+from .._base.exits import has_failed
 
 BLOCK = "TRIBUTARY_LOCAL_SINCE"  # the time at which the present `tributary.local` began
 MOST = 1000  # the lines that are kept when the file has twice as many
@@ -71,7 +71,7 @@ def note_leader(submission: str, steps: int, ranks: int) -> None:
 
 @functools.cache
 def _record_at_exit() -> None:
-    atexit.register(lambda: _record([] if hasattr(sys, "last_type") else list(_led)))
+    atexit.register(lambda: _record([] if has_failed() else list(_led)))
 
 
 @contextlib.contextmanager

@@ -11,11 +11,11 @@ only a worker's credentials. Under torchrun, that holds if the other machine sha
 import atexit
 import contextlib
 import os
-import sys
 import tempfile
 import zlib
 
 from .._base import launchers
+from .._base.exits import has_failed
 from .._base.once import WarnOnce
 from .._base.run_folder import tell_launcher
 from . import machines
@@ -49,7 +49,7 @@ def _mark(job: str) -> str:
 
 
 def _write_mark(path: str, pid: int) -> None:
-    if os.getpid() == pid and not hasattr(sys, "last_type"):  # Python sets that for an exception which ends the script.
+    if os.getpid() == pid and not has_failed():
         with contextlib.suppress(OSError):
             with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
                 file.write(_process())

@@ -4,6 +4,7 @@ import os
 import sys
 from typing import Iterable
 
+from .._base.exits import has_failed
 from .._base.run_folder import tell_launcher
 from ..errors import Done, Stopped
 from .._core.session import Session
@@ -23,7 +24,7 @@ def announce_leaving(session: Session, step: int) -> None:
     if "TRIBUTARY_RUN_JOURNAL" not in os.environ or os.getpid() != session._worker.pid:
         return
     tell_launcher("leaves", session.job, step=step)
-    if sys.exc_info()[0] in (None, SystemExit) and not hasattr(sys, "last_type"):
+    if sys.exc_info()[0] in (None, SystemExit) and not has_failed():
         session._worker.hold()
 
 

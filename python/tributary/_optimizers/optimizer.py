@@ -11,6 +11,7 @@ from typing import Callable, ContextManager, Iterable, Iterator, Optional
 import torch
 
 from .._base.arguments import job_name, launcher_ranks, plain, whole_number, without_ignored
+from .._base.exits import has_failed
 from .._base.findings import Refusals
 from .._base.guard import guarded
 from .._base.once import WarnOnce
@@ -51,7 +52,7 @@ _current: weakref.WeakValueDictionary = weakref.WeakValueDictionary()
 
 @atexit.register
 def _leave_all():
-    if not hasattr(sys, "last_type"):  # else an exception has ended the script
+    if not has_failed():
         siblings.complete()
     for opt in map(_current.get, listed(_current)):
         if opt is not None:

@@ -4,6 +4,7 @@ import sys
 
 import torch
 
+from ..._base.exits import has_failed
 from ..._loop.description import JobDescription
 from ..._loop.member import Member
 from ..._loop.rates import Rates
@@ -61,7 +62,7 @@ class Habits(Check):
 
     def left(self, loads: bool, closing: bool) -> None:
         member = self._member
-        failed = sys.exc_info()[0] is not None or hasattr(sys, "last_type")
+        failed = sys.exc_info()[0] is not None or has_failed()
         if not member.pushed or failed:
             return
         if not loads:
