@@ -48,7 +48,8 @@ opt = tributary.Optimizer(model, "pytorch-sums", rule="adamw", lr=3e-3, steps=30
                           settings={"optimizer": {"shadow": {"reference": True, "rate": 1, "every": 100}}})
 while not opt.ended:
     opt.seed_unit()
-    text = complete(PROMPTS.repeat_interleave(GROUP, 0))
+    prompts = PROMPTS[torch.randint(len(PROMPTS), (len(PROMPTS),))]  # each rank has its own batch
+    text = complete(prompts.repeat_interleave(GROUP, 0))
     reward = verify(text).view(-1, GROUP)
     advantage = (reward - reward.mean(1, keepdim=True)) / (reward.std(1, keepdim=True) + 1e-8)
     logp = log_probabilities(text)
