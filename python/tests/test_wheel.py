@@ -7,6 +7,7 @@ import platform
 import re
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import unittest
 import unittest.mock
@@ -63,6 +64,8 @@ class Wheel(unittest.TestCase):
         if not importlib.util.find_spec("pip"):
             self.skipTest("NOT RUN: pip is not installed")
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", "--system-site-packages", self.dir / "env"], check=True)
+        # That flag does not reach the packages of a virtual environment.
+        next(self.dir.glob("env/lib/*/site-packages")).joinpath("outer.pth").write_text(sysconfig.get_path("purelib"))
         (self.dir / "empty").mkdir()
         env = {k: v for k, v in os.environ.items() if not k.startswith(("TRIBUTARY_", "PYTHON"))}
         env.update(PIP_NO_INDEX="1", PIP_DISABLE_PIP_VERSION_CHECK="1")
