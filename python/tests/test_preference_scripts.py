@@ -285,7 +285,9 @@ class Scripts(unittest.TestCase):
     @with_transformers
     def test_acecoder(self):
         import toy_programs
-        learned, shuffled = (variant(1e-3, 1) for variant in toy_programs.acecoder().variants.values())
+        train, train_shuffled = toy_programs.acecoder().variants.values()
+        runs = [train(1e-3, seed) for seed in (1, 2, 3)]  # The best of 8 deviates by 0.13 between seeds.
+        learned, shuffled = {name: np.mean([one[name] for one in runs]) for name in runs[0]}, train_shuffled(1e-3, 1)
         self.assertLess(learned["after the filter"], learned["wrong tests"] / 2)
         self.assertGreater(learned["best of 8"], learned["a random sample"] + 0.1)
         self.assertLess(shuffled["best of 8"], shuffled["a random sample"])
