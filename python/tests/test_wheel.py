@@ -116,7 +116,7 @@ class Wheel(unittest.TestCase):
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
         extras = ('torch>=2.15; extra == "torch"', 'cloudpickle>=2.0; extra == "processes"',
                   'transformers[torch]>=5.27; extra == "hf"', 'lightning>=2.5; extra == "lightning"', 'flwr>=1.47; extra == "flower"')
-        dev = "tributary-ps[torch,processes,hf,lightning,flower] datasets pyarrow distributed pytest>=9 flake8 mypy ruff".split()
+        dev = "tributary-ps[torch,processes,hf,lightning,flower] datasets pyarrow distributed trl peft pytest>=9 flake8 mypy ruff".split()
         self.assertEqual(requires.strip(), str(["numpy", *extras, *(f'{name}; extra == "dev"' for name in dev)]))
 
     @long
