@@ -69,6 +69,9 @@ func (m *measurements) system() string {
 		}
 		rows[s] = append(rows[s], "`"+name+"`")
 	}
+	if len(systems) == 1 {
+		rows[systems[0]] = []string{"all"}
+	}
 	t := newTable(4, "version", "torch", "Linux on", "rows")
 	for _, s := range systems {
 		t.add(s.Version, s.Torch, fmt.Sprintf("%s, %d cores, %d GiB", s.Processor, s.Cores, s.MemoryGiB), strings.Join(rows[s], ", "))
