@@ -442,3 +442,16 @@ func TestNewRelayFindsAllWaitingMachinesAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// A run without a job gives way to one that has a job. If its job is stored meanwhile, its earlier clock must not make
+// the other run stop, too.
+func TestRunThatGivesWayCannotWin(t *testing.T) {
+	first, second := side{Run: 2, HasJob: true, PartialRun: true}, side{Run: 1, PartialRun: true}
+	if !second.givesWayTo(first) {
+		t.Fatal("the run without a job stays")
+	}
+	second.YieldsTo, second.HasJob = first.Run, true
+	if first.givesWayTo(second) || !second.givesWayTo(first) {
+		t.Error("the decision has changed")
+	}
+}

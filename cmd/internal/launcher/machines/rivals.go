@@ -20,6 +20,7 @@ type side struct {
 	PartialStore bool    `json:",omitzero"` // See [Plan.Without].
 	Deletes      []int64 `json:",omitzero"` // See [Plan.Deletes].
 	Beaten       []int64 `json:",omitzero"` // See [Note.Beaten].
+	YieldsTo     int64   `json:",omitzero"` // the run to which the side has begun to give way
 }
 
 // givesWayTo reports whether s must end for the sake of the other side.
@@ -31,6 +32,8 @@ func (s side) givesWayTo(other side) bool {
 		return s.PartialStore && s.Store > other.Store && (other.Trains || !s.Trains && slices.Contains(other.Beaten, s.Store))
 	case !s.PartialRun && !other.PartialRun, slices.Contains(s.Deletes, other.Run), slices.Contains(other.Deletes, s.Run):
 		return false
+	case s.YieldsTo == other.Run || other.YieldsTo == s.Run: // The loser may have got its job since, and must not win with it.
+		return s.YieldsTo == other.Run
 	case s.HasJob != other.HasJob:
 		return other.HasJob
 	case s.PartialRun != other.PartialRun:
@@ -48,7 +51,7 @@ func (s State) side() side {
 		return side{}
 	}
 	return side{Run: plan.Run, Store: plan.Store, HasJob: hasJob, PartialRun: plan.BeganWithPart, PartialStore: plan.Without != nil,
-		Deletes: plan.Deletes, Beaten: s.Holds.Beaten}
+		Deletes: plan.Deletes, Beaten: s.Holds.Beaten, YieldsTo: s.GivesWayTo.Side.Run}
 }
 
 // side returns this launcher's side. It is the one that it has heard of if it has none, or if that has a later store.

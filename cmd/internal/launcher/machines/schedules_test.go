@@ -118,7 +118,7 @@ func (w *world) recover() {
 }
 
 func TestSeededSchedules(t *testing.T) {
-	found := []int{601188, 7401586, 7401756} // These have failed.
+	found := []int{751, 601188, 7401586, 7401756} // These have failed.
 	for _, seed := range slices.AppendSeq(found, tier.Schedules(t, tier.Pick(40, 1000, 3000))) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			w := newWorld(t, uint64(seed), 3+seed%6)
