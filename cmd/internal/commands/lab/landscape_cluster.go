@@ -3,6 +3,7 @@ package lab
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -51,7 +52,7 @@ func (c *LandscapeCmd) onCluster(ctx context.Context, m *viewed, grid search.Pla
 			return err
 		}
 		fmt.Fprintf(cli.Out, "job %q has the %d points of %s; %s\n", placed.Name, len(z), m.name, at.WorkersHint(placed))
-		if err := follow.UntilEnded(ctx, link, placed, cli.Out); err != nil {
+		if err := follow.UntilEnded(ctx, link, placed, cli.Out); err != nil && !errors.Is(err, follow.ErrStopped) {
 			return err
 		}
 		const stopped = "job %q was stopped after %d of %d points: tributary resume %[1]s, then this command again"

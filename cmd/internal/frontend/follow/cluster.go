@@ -87,13 +87,16 @@ func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Reco
 // NoTimeout is the timeout of a command that waits as long as its job runs.
 const NoTimeout = 365 * 24 * time.Hour
 
+// ErrStopped is wrapped by the error of [UntilEnded] for a job that was stopped.
+var ErrStopped = errors.New("before its end")
+
 // checkComplete returns an error unless the job, which has ended with the status s, has all its steps and sites.
 func checkComplete(rec *job.Record, s *watch.Status) error {
 	name := shell.Quote(rec.Name)
 	switch p := s.Participation; {
 	case s.State == watch.Stopped && !s.BudgetSpent:
-		return fmt.Errorf("job %q was stopped at step %d of %d, before its end (%s): resume it, or save its unfinished model with tributary model %s",
-			rec.Name, s.Step, s.Steps, s.Reason, name)
+		return fmt.Errorf("job %q was stopped at step %d of %d, %w (%s): resume it, or save its unfinished model with tributary model %s",
+			rec.Name, s.Step, s.Steps, ErrStopped, s.Reason, name)
 	case p != nil && len(p.Missing) > 0:
 		return fmt.Errorf("job %q has finished without any update from %s: read the log there, or save the model of the other sites with tributary model %s",
 			rec.Name, watch.List(p.Missing), name)
