@@ -132,6 +132,9 @@ func (s sample) around(center float64, decimals int) string {
 	if least == most {
 		return format(center)
 	}
+	if strings.HasPrefix(most, "-") {
+		return fmt.Sprintf("%s (%s to %s)", format(center), least, most)
+	}
 	return fmt.Sprintf("%s (%s–%s)", format(center), least, most)
 }
 

@@ -157,7 +157,7 @@ func (m *measurements) links() string {
 		ours, baseline := m.values("links:"+name, name+" step"), m.values("links:"+name, baselineName+" step")
 		t.add("`"+name+"`: "+what, "`"+baselineName+"`: "+baselineWhat, len(ours), ours, baseline, baseline.over(ours))
 	}
-	add("f32", "no compression", "ddp", "no compression")
+	add("f32", "only lossless coding", "ddp", "no compression")
 	add("topk", "top-k, with pulls in `bf16`", "ddp-powersgd", "PowerSGD of rank 4")
 	add("diloco", "`int4`, every 30 steps", "local-sgd", "averages in float16, every 30 steps")
 	const row = "links:f32"
