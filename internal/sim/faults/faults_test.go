@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -60,12 +61,12 @@ func TestSeeds(t *testing.T) {
 	t.Logf("%d seeds: %+v", n, total)
 }
 
-// missingEvents returns the names of the counts that are 0. It leaves out two rare events, which TestLapses and
-// TestApplicationsHang require.
+// missingEvents returns the names of the counts that are 0. It leaves out three rare events, which TestLapses,
+// TestApplicationsHang and TestAllSites require.
 func missingEvents(c Counts) (names []string) {
 	counts := reflect.ValueOf(c)
 	for i := range counts.NumField() {
-		if name := counts.Type().Field(i).Name; counts.Field(i).IsZero() && name != "Retrained" && name != "StepTimeouts" {
+		if name := counts.Type().Field(i).Name; counts.Field(i).IsZero() && !slices.Contains([]string{"Retrained", "StepTimeouts", "SiteHalts"}, name) {
 			names = append(names, name)
 		}
 	}
