@@ -395,7 +395,11 @@ class Differential(unittest.TestCase):
                  "own generator": "has another gradient of head.bias, so", "left in eval mode": "buffer norm.running_mean"}
         for i, name in enumerate(idioms.HIDDEN if LONG else texts):
             with self.subTest(name):
-                differs = Run(self.case(more=idioms.HIDDEN[name]), f"hidden-{i}", drill=[13]).differs
+                run = Run(self.case(more=idioms.HIDDEN[name]), f"hidden-{i}", drill=[13])
+                if name == "plateau and decay":  # It needs no drill.
+                    self.assertIn("a restart would reset a ReduceLROnPlateau", run.refusals[0])
+                    continue
+                differs = run.differs
                 self.assertEqual(bool(differs), name != "switch that comes later", differs)
                 self.assertIn(texts.get(name, "opt.version"), differs)
 
