@@ -11,6 +11,7 @@ import numpy as np
 import torch
 from torch.optim import lr_scheduler
 
+import cluster
 import tributary
 from test_differential import State
 from test_epochs import Jobs, flat, loss_of, network, numbered, side_by_side, warnings
@@ -332,6 +333,31 @@ class Gradients(Loops):
                 p.grad = torch.zeros_like(p)
             opt.step()
         self.assertEqual(versions, [0, 1, 2, 3, 4])
+
+
+class Ends(Jobs):
+    def test_state_of_a_job_that_ends_after_a_rollback(self):
+        """Another process ends the job before this one has heard of the rollback."""
+        def join(worker):
+            options = dict(rule="sgd", lr=0.1, momentum=0.5, steps=9, ranks=1, settings={"checkpoint": {"every": 2}})
+            return tributary.join("ended", {"w": np.ones(2)}, nats=self.cluster.nats, worker=worker, **options)
+
+        def await_decision(kind, count=1):
+            cluster.until(lambda: [d["kind"] for d in self.cluster.decisions("ended")].count(kind) >= count)
+
+        with join("slow") as slow:
+            while slow.pull().step < 2:
+                slow.push(0, {"w": np.ones(2)})
+            await_decision("cut")
+            self.cluster.kill("ps-1")
+            self.cluster.serve("ps-1")
+            await_decision("begin", 2)
+            with join("other") as other:
+                other._finish(2)
+                await_decision("finish")
+            self.assertRaises(tributary.Done, slow.pull)
+            state, updates = slow.slot(slow.slots[0])
+            self.assertEqual((state["w"].tolist(), updates), ([1.5, 1.5], 2))
 
 
 if __name__ == "__main__":
