@@ -139,7 +139,8 @@ def repeated_step(d, run):
     if run.options["framework"] == "hf":
         is_result = d.field == ("weights",) or d.field == ("history",) and run.options["gradients"] == "logged"  # in the update
         return run.failure.how == "rollback" and is_result and d.place in ("on_epoch_begin", "on_step_begin")
-    if run.failure.how == "rollback" and d.step < run.failure.step and d.field in (("metrics", "total"), ("metrics", "total_step")):
+    is_repeated = d.step < run.failure.step if run.failure.how == "rollback" else d.step == run.failure.step - 1
+    if is_repeated and d.field in (("metrics", "total"), ("metrics", "total_step")):
         return d.place in BATCH_HOOKS - {"on_train_batch_end"}
     hooks = BATCH_HOOKS | {"on_train_epoch_start"} if run.failure.how == "rollback" else BATCH_HOOKS
     return d.field == ("weights",) and d.place in hooks or run.options["accumulate"] > 1 and _reads_validation(d, run)
