@@ -319,8 +319,11 @@ class Guide(unittest.TestCase):
         path = os.pathsep.join([os.path.dirname(PS), os.path.dirname(sys.executable), os.environ["PATH"]])
         environment = {**os.environ, "PATH": path, "PYTHONPATH": PYTHONPATH, "XDG_STATE_HOME": os.fspath(folder)}
         script = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + script
-        limited = ["timeout", str(4 * HANG_SECONDS)]  # It also ends the broker and the server, which a kill of bash would leave.
-        output = subprocess.check_output([*limited, "bash", "-eo", "pipefail", "-c", script], cwd=folder, env=environment, text=True)
+        limited = ["timeout", str(5 * HANG_SECONDS)]  # It also ends the broker and the server, which a kill of bash would leave.
+        # The commands compute for seven minutes, mostly in one process. Linux divides the processors among sessions, so a
+        # new one gets enough of them beside the many processes of other tests.
+        output = subprocess.check_output([*limited, "bash", "-eo", "pipefail", "-c", script], cwd=folder, env=environment, text=True,
+                                         start_new_session=True)
         print(*(line for line in output.splitlines() if not line.startswith("{")), sep="\n", file=sys.stderr)
         self.assertEqual(len(set(re.findall(r"^digest (\w+)", output, re.M))), 1)
         base, adapted = (float(re.search(rf"^{label} (\S+)", output, re.M)[1]) for label in ("base model", "with the adapter"))
