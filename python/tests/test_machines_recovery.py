@@ -88,7 +88,8 @@ class Recovery(Machines):
         self.damage_local_backup(min(set(range(6)) - set(lost)))  # The next machine's file is taken then.
         self.replace_with_empty_disks(lost)
         self.resumes_at(10)
-        self.says(self.latest[5], "warning: the local backup .* cannot be read")
+        # A replacement that has fetched an intact copy in time comes before the damaged one, which is then never read.
+        self.assertRegex(self.outputs(), "warning: the local backup .* cannot be read|has fetched the backup of job .* at step 10")
 
     @long
     def test_damaged_local_backups_end_the_run(self):
