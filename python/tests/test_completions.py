@@ -1,11 +1,13 @@
 """Without `tributary run`, a new launch does not take the result of a completed one, and a late process does."""
 
+import gc
 import os
 import pathlib
 import subprocess
 import sys
 import time
 import unittest
+import weakref
 from unittest import mock
 
 import torch
@@ -13,6 +15,7 @@ import torch
 import tributary
 from cluster import PYTHONPATH
 from test_epochs import Jobs, network, numbered, warnings
+from tributary._base import exits as of_exits
 from tributary._launch import completions
 
 REFUSAL = "has finished in an earlier launch, so nothing would be trained"
@@ -99,6 +102,17 @@ class Completions(Jobs):
         done = subprocess.run([sys.executable, script], capture_output=True, text=True, env=env)
         self.assertEqual(done.stdout.split(), ["1", "1", "0"], done.stderr)
         self.assertEqual([steps for steps in (1, 2, 3) if completions.completion_of(script, steps)], [3])
+
+    def test_watching_the_exit_keeps_no_object_of_the_caller(self):
+        """An optimizer that a script drops has to give up its ranks at once, and not with the next collection."""
+        def caller():
+            model = network()
+            of_exits.watch()
+            return weakref.ref(model)
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        self.assertIsNone(caller()())
 
     def test_blocks_of_local(self):
         def block():

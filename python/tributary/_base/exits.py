@@ -3,7 +3,6 @@
 import multiprocessing.process
 import sys
 import threading
-import traceback
 from types import FrameType
 
 _BOOTSTRAP = getattr(multiprocessing.process.BaseProcess, "_bootstrap").__code__
@@ -12,11 +11,18 @@ _BOOTSTRAP = getattr(multiprocessing.process.BaseProcess, "_bootstrap").__code__
 _bootstrap: FrameType | None = None
 
 
+def _find_bootstrap(frame: FrameType | None) -> FrameType | None:
+    while frame is not None and frame.f_code is not _BOOTSTRAP:
+        frame = frame.f_back
+    return frame
+
+
 def watch() -> None:
     """Prepares `has_failed`. It must be called while the script is running."""
     global _bootstrap
-    if innermost := sys._current_frames().get(threading.main_thread().ident or 0):
-        _bootstrap = next((frame for frame, _ in traceback.walk_stack(innermost) if frame.f_code is _BOOTSTRAP), None)
+    # No variable may refer to this function's own frame. That cycle would keep the callers' objects, and their ranks.
+    main = threading.main_thread().ident or 0
+    _bootstrap = _find_bootstrap(sys._current_frames().get(main))
 
 
 def has_failed() -> bool:
