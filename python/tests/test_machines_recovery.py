@@ -85,11 +85,13 @@ class Recovery(Machines):
     @long
     def test_two_brokers_and_another_lose_power(self):
         lost = self.lose_parts(TWO_BROKERS_AND_ANOTHER)
-        self.damage_local_backup(min(set(range(6)) - set(lost)))  # The next machine's file is taken then.
+        damaged = min(set(range(6)) - set(lost))
+        self.damage_local_backup(damaged)  # The next machine's file is taken then.
         self.replace_with_empty_disks(lost)
         self.resumes_at(10)
         # A replacement that has fetched an intact copy in time comes before the damaged one, which is then never read.
-        self.assertRegex(self.outputs(), "warning: the local backup .* cannot be read|has fetched the backup of job .* at step 10")
+        if not any("has fetched the backup" in self.latest[i].output for i in range(damaged)):
+            self.says(self.latest[5], "warning: the local backup .* cannot be read")
 
     @long
     def test_damaged_local_backups_end_the_run(self):
