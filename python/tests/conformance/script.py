@@ -24,9 +24,11 @@ RUN = pathlib.Path.cwd()
 HAS_OWN_DISK = IS_JOB and c.get("disks") == "local"  # It stands for a machine, and is lost with its process.
 if HAS_OWN_DISK:
     DISK = RUN / f"disk-{os.environ['TRIBUTARY_LOCAL_RANK']}"
-    if "TRIBUTARY_RUN_LAST_SAVE" in os.environ and not DISK.exists():  # Another machine runs the script once more.
-        DISK = next(RUN.glob("disk-*"))
+    # The mirror of a killed process may create the folder of its lost disk again, so a file marks the disks that exist.
+    if "TRIBUTARY_RUN_LAST_SAVE" in os.environ and not (DISK / "mounted").exists():  # Another machine runs the script once more.
+        DISK = next(RUN.glob("disk-*/mounted")).parent
     DISK.mkdir(exist_ok=True)
+    (DISK / "mounted").touch()
     os.chdir(DISK)
 
 torch.manual_seed(0)
