@@ -238,6 +238,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 		n.refusals.Delete(name)
 		if e.Deleted {
 			n.removeDeletedAmong(ctx, name)
+			n.reportIfHalted(ctx, name)
 			continue
 		}
 		rec, err := n.opts.Compiler.Decode(e.Value)

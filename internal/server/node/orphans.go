@@ -51,8 +51,23 @@ func (n *Node) orphaned(ctx context.Context, name string) (l label, is bool, err
 // restore them.
 func (n *Node) reportOrphans(ctx context.Context) {
 	if names := n.reserveOrphans(ctx); len(names) > 0 {
-		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: tributary restore", "jobs", strings.Join(names, ","))
+		n.adviseRestore(names...)
 	}
+}
+
+// reportIfHalted logs how to restore a job that has just left the store, if another server has halted it. This server
+// may not have noticed that the store is an old copy: other servers' writes can hide that before it reconnects.
+func (n *Node) reportIfHalted(ctx context.Context, name string) {
+	if _, err := n.opts.Auth.Get(ctx, store.LostKey(name)); err != nil {
+		return
+	}
+	if _, is, _ := n.orphaned(ctx, name); is {
+		n.adviseRestore(name)
+	}
+}
+
+func (n *Node) adviseRestore(jobs ...string) {
+	n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: tributary restore", "jobs", strings.Join(jobs, ","))
 }
 
 // reserveOrphans returns the names of all jobs that have a folder here but are missing from the store. It reserves

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/internal/core/ledger"
+	"tributary/internal/server/store"
 )
 
 // oldCopy is a store that was put back from a backup: its first revision precedes all that servers have seen.
@@ -224,6 +226,30 @@ func TestStaleReadHaltsNothing(t *testing.T) {
 		if err := admin.HaltOutdated(ctx, h.auth, e, stale, admin.LostJob{}); !errors.Is(err, authority.ErrConflict) {
 			t.Errorf("with the record at revision %d: %v", stale.Revision, err)
 		}
+	}
+}
+
+// TestHaltedByAnotherServer: a server that has not noticed the old store itself names the way out, too. It says nothing
+// about a deleted job.
+func TestHaltedByAnotherServer(t *testing.T) {
+	h, ctx, logged := newHall(t), t.Context(), &lines{}
+	h.editOptions = func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(logged, nil)) }
+	n, stop := h.start("a")
+	defer stop()
+	h.submit("deleted", 3)
+	h.train("w")
+	h.delete(n, "deleted")
+	h.submit("j", 3)
+	h.train("w")
+	e, err := h.auth.Get(ctx, admin.JobKey("j"))
+	noError(t, err)
+	h.await("the job is halted", func() bool { // its worker's leaving may be decided meanwhile
+		decided, err := store.ReadDecided(ctx, h.auth, "j", ledger.State{})
+		return err == nil && store.HaltOutdated(ctx, h.auth, e, decided, store.LostJob{Reason: "it is old"}) == nil
+	})
+	h.await("the server names the way out", func() bool { return logged.has(`tributary restore" jobs=j`) })
+	if logged.has("jobs=deleted") {
+		t.Error("the server offers to restore a deleted job")
 	}
 }
 
