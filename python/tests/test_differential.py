@@ -12,6 +12,7 @@ import io
 import itertools
 import json
 import logging
+import multiprocessing
 import os
 import pathlib
 import random
@@ -28,7 +29,7 @@ from torch import nn, optim
 import idioms
 import keepers
 import tributary
-from cluster import LONG, SOAK, Cluster, until
+from cluster import HANG_SECONDS, LONG, SOAK, Cluster, until
 from tributary._wrap import wrapping  # noqa: F401 (the forked processes must not import it each)
 from tributary._launch.last_leader import LastLead
 
@@ -141,6 +142,12 @@ def data_parallel(model, ranks):
         b.copy_(buffers[name] if b.is_floating_point() else buffers[name].round())
 
 
+def kill_loaders():
+    """Kills the processes of this script's loaders. They watch the fork server, so they would outlive the script."""
+    for process in multiprocessing.active_children():
+        process.kill()
+
+
 class Run:
     """One drawn script as a job of two processes. `kill` has the victims, the step, and the side of step() on which they die.
     The victim "leader" is not restarted, so that the other process has to take over.
@@ -160,7 +167,7 @@ class Run:
         self.kills = 0
         self.away = set()  # the processes that wait for their restart
         try:
-            until(self.reap, 120)
+            until(self.reap, HANG_SECONDS)
         finally:
             for pid in self.running:
                 os.kill(pid, signal.SIGKILL)
@@ -209,6 +216,7 @@ class Run:
         if pid:
             return pid
         try:
+            multiprocessing.set_forkserver_preload(["torch", "tributary"])  # as the imports of a script in a file do
             os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
             if not first:
                 os.environ["TRIBUTARY_RUN_RESTARTED"] = "1"
@@ -218,6 +226,7 @@ class Run:
                 os.environ["TRIBUTARY_LOCAL_WORLD_SIZE"] = str(self.processes)
                 os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})
             self.train(index, first)
+            kill_loaders()
             os._exit(0)
         except tributary.Refused as e:
             self.write("refused", str(e))
@@ -252,6 +261,7 @@ class Run:
                 return
             if index in self.kill[0] or ("leader" in self.kill[0] and opt.leads and not self.read("died")):
                 self.write("died", True)
+                kill_loaders()
                 os.kill(os.getpid(), signal.SIGKILL)
 
         common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": self.processes}}
