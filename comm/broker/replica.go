@@ -37,7 +37,7 @@ func (b *Broker) lacksReplica() error {
 		if s, err = js.Stream(ctx, name); err != nil {
 			break
 		}
-		if err := b.opts.checkReplica(s.CachedInfo().Cluster); err != nil {
+		if err := b.opts.checkReplica(s.CachedInfo().Cluster, b.progress.livePeers(b.routes())); err != nil {
 			return err
 		}
 	}
@@ -48,8 +48,8 @@ func (b *Broker) lacksReplica() error {
 }
 
 // checkReplica returns an error if this broker should hold a replica of the stream that c describes, and its replica is
-// missing or outdated.
-func (o Options) checkReplica(c *jetstream.ClusterInfo) error {
+// missing or outdated. It never calls one of the live brokers absent: under load, their replicas may lag for a moment.
+func (o Options) checkReplica(c *jetstream.ClusterInfo, live []string) error {
 	if c == nil || c.Leader == o.Name {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (o Options) checkReplica(c *jetstream.ClusterInfo) error {
 	}
 	var all, absent []string
 	for _, p := range c.Replicas {
-		if all = append(all, p.Name); p.Offline || !p.Current {
+		if all = append(all, p.Name); (p.Offline || !p.Current) && !slices.Contains(live, p.Name) {
 			absent = append(absent, p.Name)
 		}
 	}
