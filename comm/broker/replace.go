@@ -20,7 +20,7 @@ const (
 	handshakeWait = 5 * time.Second
 	// routeWait limits how long it then waits for their answer.
 	routeWait = time.Second
-	// electionWait limits how long it waits for brokers that hold a store to elect a leader.
+	// electionWait limits how long it waits for brokers that hold a store to elect a leader, or to miss a dead follower.
 	electionWait = 30 * time.Second
 )
 
@@ -29,6 +29,10 @@ var errNoLeader = errors.New("cannot tell whether its replica of the store is cu
 
 // errAbsentReplica matches the error of a broker that stands in for an absent one under another name.
 var errAbsentReplica = errors.New("holds no replica of the store")
+
+// errUnreachedReplica matches the error of a broker without a replica that has no route to a current one. If nothing is
+// written, NATS reports the replica of a dead broker as current for 10 s.
+var errUnreachedReplica = errors.New("holds no replica of the store, and has no route to a broker that does")
 
 // checkNewName returns an error if a broker with an empty store would replace an absent broker under another name.
 // NATS remembers each name as a voter for ever, so three brokers would then survive no failure. The check therefore
@@ -73,9 +77,9 @@ func (b *Broker) checkNewName() error {
 		if errors.Is(err, errAbsentReplica) {
 			return err
 		}
-		// If the absent broker was a leader, the others can only answer after an election.
+		// The others notice a dead follower late, and after a dead leader they can only answer after an election.
 		wait := routeWait
-		if errors.Is(err, errNoLeader) && storeHolders(srv) > o.Cluster.Size/2 {
+		if errors.Is(err, errUnreachedReplica) || errors.Is(err, errNoLeader) && storeHolders(srv) > o.Cluster.Size/2 {
 			wait = electionWait
 		}
 		if err == nil || time.Since(began) > wait {

@@ -65,16 +65,34 @@ func (o Options) checkReplica(c *jetstream.ClusterInfo, live []string) error {
 	if len(c.Replicas)+1 < o.Cluster.Size {
 		return nil // the cluster has more brokers than replicas, and this one only carries messages
 	}
-	var all, absent []string
+	var all, absent, unreached []string
 	for _, p := range c.Replicas {
-		if all = append(all, p.Name); (p.Offline || !p.Current) && !slices.Contains(live, p.Name) {
-			absent = append(absent, p.Name)
+		name := nameOf(p)
+		all = append(all, name)
+		switch {
+		case slices.Contains(live, name):
+		case p.Offline || !p.Current:
+			absent = append(absent, name)
+		default:
+			unreached = append(unreached, name)
 		}
 	}
-	if len(absent) == 0 {
-		return fmt.Errorf("broker %s holds no replica of the store, which is on %s and %s; to replace one of them, start this broker with its --name and an empty --dir",
-			o.Name, c.Leader, strings.Join(all, " and "))
+	switch {
+	case len(absent) > 0:
+		return fmt.Errorf("broker %s %w; to replace the absent broker, start this one with --name %s and an empty --dir",
+			o.Name, errAbsentReplica, strings.Join(absent, " or "))
+	case len(unreached) > 0:
+		return fmt.Errorf("broker %s %w: %s", o.Name, errUnreachedReplica, strings.Join(unreached, " and "))
 	}
-	return fmt.Errorf("broker %s %w; to replace the absent broker, start this one with --name %s and an empty --dir",
-		o.Name, errAbsentReplica, strings.Join(absent, " or "))
+	return fmt.Errorf("broker %s holds no replica of the store, which is on %s and %s; to replace one of them, start this broker with its --name and an empty --dir",
+		o.Name, c.Leader, strings.Join(all, " and "))
+}
+
+// nameOf returns the name of a replica's broker. NATS stores only a hash of it, and reports a sentence with that hash
+// for a broker that the leader has not met since it started.
+func nameOf(p *jetstream.PeerInfo) string {
+	if strings.Contains(p.Name, "(peerID: ") {
+		return "ITS_NAME"
+	}
+	return p.Name
 }

@@ -25,13 +25,14 @@ func TestCheckReplica(t *testing.T) {
 		{"b", 3, peers(jetstream.PeerInfo{Name: "c", Offline: true}), ""},
 		{"c", 3, peers(jetstream.PeerInfo{Name: "c"}), "not current yet"},
 		{"d", 3, peers(jetstream.PeerInfo{Name: "c", Offline: true}), "--name c and an empty --dir"},
-		{"d", 3, peers(jetstream.PeerInfo{Name: "c", Current: true}), "which is on a and b and c"},
+		{"d", 3, peers(jetstream.PeerInfo{Name: "c", Current: true}), "no route to a broker that does: c"},
+		{"d", 3, peers(jetstream.PeerInfo{Name: "live", Current: true}), "which is on a and b and live"},
 		{"d", 3, lagging(peers(jetstream.PeerInfo{Name: "c", Offline: true})), "--name c and an empty --dir"},
-		{"d", 3, lagging(peers(jetstream.PeerInfo{Name: "c", Current: true})), "which is on a and b and c"},
+		{"d", 3, lagging(peers(jetstream.PeerInfo{Name: "live", Current: true})), "which is on a and b and live"},
 		{"d", 5, peers(jetstream.PeerInfo{Name: "c", Current: true}), ""},
 		{"a", 3, &jetstream.ClusterInfo{}, "no leader"},
 	} {
-		err := Options{Name: c.broker, Cluster: Cluster{Name: "x", Size: c.size}}.checkReplica(c.info, []string{"a", "b"})
+		err := Options{Name: c.broker, Cluster: Cluster{Name: "x", Size: c.size}}.checkReplica(c.info, []string{"a", "b", "live"})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("broker %s of %d: %v, want %q", c.broker, c.size, err, c.want)
 		}

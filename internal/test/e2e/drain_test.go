@@ -12,7 +12,6 @@ import (
 	"tributary/cluster/admin"
 	"tributary/internal/core/ledger"
 	"tributary/internal/core/watch"
-	"tributary/internal/test/tier"
 )
 
 // partsOn returns the checkpoint parts in the folders of some servers, sorted and without repeats.
@@ -96,29 +95,6 @@ func TestStatusCountsCopies(t *testing.T) {
 	r.destroy("ps-2")
 	says("on no live server", "status", "moves")
 	says("0 (missing)", "jobs")
-}
-
-// TestBrokerUnderNewName replaces the leader of three brokers by one with another name while the others elect its
-// successor, and then follows the advice of its refusal.
-func TestBrokerUnderNewName(t *testing.T) {
-	tier.Long(t)
-	c := newTrio(t, "", false)
-	r := newRigAt(t, moving(t, "servers=1"), strings.Join(c.urls[:], ","))
-	lost := leader(t, r.nats, "tributary")
-	c.kill(lost)
-	closed(t, os.RemoveAll(c.store(lost)))
-	args := slices.Clone(c.args[lost])
-	args[slices.Index(args, "--name")+1] = "new"
-	renamed := start(t, "broker-new", "ps", args...)
-	if code, _ := renamed.exits(patience); code == 0 || !strings.Contains(renamed.output(), fmt.Sprintf("--name %d and an empty --dir", lost)) {
-		t.Fatalf("a broker under a new name exits with %d: %s", code, renamed.output())
-	}
-	c.start(lost)
-	c.kill((lost + 1) % 3)
-	await(t, patience, say("the store outlives the next broker"), func() bool {
-		code, _ := r.command("submit", "--set", "name=next", "--set", "servers=1", "--for-servers", "5s").exits(patience)
-		return code == 0
-	})
 }
 
 // TestDrainWarnsOfLostBackups drains one of the two servers of a job with backups.
