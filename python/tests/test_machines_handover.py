@@ -14,7 +14,7 @@ import torch
 import tributary
 
 ROOT, ME = pathlib.Path(__file__).parent, os.environ.get("MACHINE")
-settings = {"checkpoint": {"every": 10}, "timeouts": {"replace": "3s", "failover": "3s"}} if ME else ALONE
+settings = {"checkpoint": {"every": 10}, "timeouts": {"failover": "3s"}} if ME else ALONE
 torch.manual_seed(0)
 model = torch.nn.Linear(256, 256, dtype=getattr(torch, DTYPE))
 model.base = torch.nn.Module()
@@ -45,6 +45,7 @@ class Handover(Machines):
         self.wait_for_status(1, f"all replicas on {servers}", has_settled)
 
     def lose_and_return(self, *flags):
+        """Needs the default `timeouts.replace`, because the other machines take up to 4 s to leave a silent broker."""
         self.gate(3)  # The launchers say what a loss costs only if they see the job before its first checkpoint.
         launchers = self.launch_all(*flags)
         self.says(launchers[1], "has two replicas of each shard")
@@ -61,7 +62,7 @@ class Handover(Machines):
         return launchers
 
     def test_default_replicas_repeat_no_step(self):
-        self.prepare(3, shared=True, steps=100, timeouts={"replace": "3s"})
+        self.prepare(3, shared=True, steps=100)
         self.says(self.unlisted("--replicas", "2"), "list two or more machines")
         self.preempt(self.lose_and_return())
         self.hosts = self.hosts[:1]
