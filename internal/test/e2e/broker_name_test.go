@@ -72,4 +72,5 @@ func TestForgottenBrokerUnderNewName(t *testing.T) {
 	c.kill(0, 1, 2)
 	c.start(0, 1)
 	c.refusesNewName(2, "ITS_NAME")
+	c.start(2)
 }
