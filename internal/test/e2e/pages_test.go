@@ -95,7 +95,7 @@ func runPage(t *testing.T, clone, script string) string {
 	if out, err := exec.Command("cp", "-a", clone, dir).CombinedOutput(); err != nil {
 		t.Fatalf("copying the tree: %v\n%s", err, out)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute) // only for hangs, also beside other stages
 	defer cancel()
 	alone := []string{"--user", "--map-root-user", "--net", "--pid", "--mount-proc", "--fork", "--kill-child", "bash", "-c", `ip link set lo up && exec bash -eux "$0"`}
 	file := filepath.Join(t.TempDir(), "page.sh")
