@@ -21,6 +21,7 @@ ME = int(os.environ["TRIBUTARY_LOCAL_RANK"])
 if PLAN["stays_away"] and "TRIBUTARY_RUN_RESTARTED" in os.environ:  # Otherwise it might be back before the takeover.
     while not os.path.exists("raised"):
         time.sleep(0.02)
+    time.sleep(PLAN.get("start_takes", 0))
 
 def maybe_die(rank, step):
     if rank == PLAN["victim"] and step in PLAN["kills"] and not os.path.exists(f"killed-{step}"):
@@ -217,12 +218,12 @@ class Waiting(Plans):
 
 @long
 class SeveralMachines(listed.Machines):
-    def train(self, processes, **plan):
+    def train(self, processes, restarts=1, **plan):
         """Returns the output of all launchers."""
         for mark in (*self.home(0).glob("killed-*"), *self.home(0).glob("raised")):
             mark.unlink()
         self.env["PLAN"] = json.dumps(plan)
-        launchers = self.launch_all("--fresh", "-n", str(processes), "--max-restarts", "1")
+        launchers = self.launch_all("--fresh", "-n", str(processes), "--max-restarts", str(restarts))
         self.ends(launchers, 0)
         return "".join(launcher.output for launcher in launchers)
 
@@ -239,6 +240,15 @@ class SeveralMachines(listed.Machines):
 
     def test_another_machine_gets_the_rank(self):
         self.survives(3, 1, {"stays_away": True}, {"settings": WAIT})
+
+    def test_slow_restarts_swap_no_ranks(self):
+        """With replicas, a new worker computes a pushed rank again, so each swap would end another script."""
+        self.prepare(3, shared=True)
+        self.script("", start=ONCE)
+        calm = self.result(self.train(1))
+        out = self.train(1, restarts=2, victim=0, kills=[5, 15], stays_away=True, start_takes=4)
+        self.assertEqual(self.result(out), calm)
+        self.assertEqual(re.findall(r"restart \d+ of \d+: (.*)", out), ["signal: killed"] * 2, out)
 
     def test_two_processes_on_each(self):
         self.survives(2, 2, {"stays_away": True, "victim": 3}, {"stays_away": True, "settings": WAIT})

@@ -176,6 +176,7 @@ func (c *Coordinator) resetTimeline() {
 // applyView drops the staged contributions of the ranks that d reassigned, unless they were already counted.
 func (c *Coordinator) applyView(d *ledger.Decision) {
 	c.workers.noteChange()
+	c.workers.noteView(c.shards.lowest())
 	c.shards.dropStaged(func(x stagedAt) bool {
 		_, counted := c.led.Counts(x.rank)
 		return c.led.Since[x.rank] == d.View && !counted

@@ -131,7 +131,7 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 		c.workers.markViewed()
 		return nil
 	}
-	ranks, out := c.workers.assign(c.led.Ranks, alive)
+	ranks, out := c.workers.reassign(alive, c.shards.lowest())
 	if len(alive) == 0 || slices.Equal(ranks, c.led.Ranks) && slices.Equal(out, c.led.Out) {
 		c.workers.markViewed()
 		return nil

@@ -21,6 +21,7 @@ type workerSet struct {
 	delayed uint64          // value of moves when a new assignment was last left for the next step
 
 	delayedAt time.Duration // when the present assignment first had to change; 0: it is current
+	recent    stepViews     // of the latest step in which the assignment changed
 
 	lostAt time.Duration // when a worker was last lost or restarted; 0: never. Only the status uses it.
 

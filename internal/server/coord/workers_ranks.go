@@ -1,10 +1,50 @@
 package coord
 
 import (
+	"cmp"
 	"slices"
 
 	"tributary/internal/core/ledger"
+	"tributary/internal/core/protocol"
 )
+
+// stepViews names the first rank assignment that was decided during a step.
+type stepViews struct{ step, first uint64 }
+
+// noteView records that the latest rank assignment was decided during the given step.
+func (ws *workerSet) noteView(step uint64) {
+	if ws.recent.first == 0 || ws.recent.step != step {
+		ws.recent = stepViews{step, ws.led.View}
+	}
+}
+
+// reassign returns the rank assignment that follows the present one during the given step. A worker first gives up the
+// ranks that it has gained in that step, and keeps those that it may have computed. Otherwise scripts that compute one
+// rank in a step could swap their ranks for ever.
+func (ws *workerSet) reassign(alive []ledger.Member, step uint64) (ranks []ledger.Member, out []bool) {
+	prev := ws.led.Ranks
+	if ws.cfg.OnLoss != protocol.Reassign || ws.recent.first == 0 || ws.recent.step != step {
+		return ws.assign(prev, alive)
+	}
+	size := max(1, ws.cfg.Bundle)
+	// All ranks from earlier steps count as equally old, and so do the ranks of a bundle.
+	gained := func(rank int) uint64 { return max(ws.led.Since[rank-rank%size], ws.recent.first-1) }
+	order := make([]int, len(prev))
+	for rank := range order {
+		order[rank] = rank
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(gained(a), gained(b)) })
+	sorted := make([]ledger.Member, len(prev))
+	for i, rank := range order {
+		sorted[i] = prev[rank]
+	}
+	sorted, _ = ws.assign(sorted, alive) // It takes the last ranks from a worker.
+	ranks = make([]ledger.Member, len(prev))
+	for i, rank := range order {
+		ranks[rank] = sorted[i]
+	}
+	return ranks, nil
+}
 
 // assign returns the job's next rank assignment after prev; see [Assign].
 func (ws *workerSet) assign(prev, alive []ledger.Member) (ranks []ledger.Member, out []bool) {
